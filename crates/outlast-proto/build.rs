@@ -9,7 +9,12 @@ use prost::Message;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
     let files = protox::compile(
-        ["orchestrator_service.proto", "outlast/v1/worker.proto", "outlast/v1/app.proto"],
+        [
+            "orchestrator_service.proto",
+            "outlast/v1/worker.proto",
+            "outlast/v1/app.proto",
+            "outlast/v1/requests.proto",
+        ],
         ["proto"],
     )?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);

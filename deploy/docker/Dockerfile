@@ -1,4 +1,4 @@
-# From the repository root: docker build -f deploy/docker/Dockerfile -t outlast:0.2.0 .
+# From the repository root: docker build -f deploy/docker/Dockerfile -t outlast:0.3.0 .
 FROM docker.io/library/rust:1.100.1-slim-bookworm AS build
 WORKDIR /src
 COPY . .

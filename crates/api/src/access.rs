@@ -1,25 +1,71 @@
 //! Credentials, two-person approvals and the audit log.
 
+use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::AsOf;
-use crate::client::operations;
+use crate::args;
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "access";
+
     /// Lists credentials.
-    fn list_credentials() -> CredentialList = GET "/api/v1/credentials";
+    ///
+    /// A caller scoped to some task hubs sees only credentials limited to those hubs.
+    ListCredentials = GET "/api/v1/credentials" {
+        fn list_credentials() -> CredentialList;
+        need: Need::Somewhere(Action::Secure),
+    }
+
     /// Creates a credential.
-    fn create_credential() -> CredentialCreated = POST "/api/v1/credentials", body: NewCredential;
+    ///
+    /// The token is returned only in this response.
+    CreateCredential = POST "/api/v1/credentials" {
+        fn create_credential() -> CredentialCreated, body: NewCredential;
+        need: Need::Somewhere(Action::Secure),
+        policy: Policy::Always(AdminOp::CreateCredential),
+        statuses: &[(201, "")],
+    }
+
     /// Revokes a credential.
-    fn revoke_credential(name: &str) -> () = DELETE "/api/v1/credentials/{name}";
+    ///
+    /// All nodes reject it within seconds and end its open calls.
+    RevokeCredential = DELETE "/api/v1/credentials/{name}" {
+        fn revoke_credential(name: String) -> ();
+        need: Need::Somewhere(Action::Secure),
+        policy: Policy::Always(AdminOp::RevokeCredential),
+        statuses: &[(204, "Revoked")],
+    }
+
     /// Lists open two-person approval requests.
-    fn list_approvals() -> ApprovalList = GET "/api/v1/approvals";
+    ListApprovals = GET "/api/v1/approvals" {
+        fn list_approvals() -> ApprovalList;
+        need: Need::Node(Action::Recover),
+    }
+
     /// Approves another person's request.
-    fn approve(number: u64) -> () = POST "/api/v1/approvals/{number}";
+    ///
+    /// The requester must then repeat the operation.
+    ApproveRequest = POST "/api/v1/approvals/{number}" {
+        fn approve(number: u64) -> ();
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::Approve),
+        statuses: &[(204, "Approved")],
+        id: Some("approve"),
+    }
+
     /// Lists audit events.
-    fn list_audit_events() -> AuditEventList = GET "/api/v1/audit", query: AuditQuery;
+    ///
+    /// Each event's hash covers the previous one.
+    ListAuditEvents = GET "/api/v1/audit" {
+        fn list_audit_events() -> AuditEventList, query: AuditQuery;
+        need: Need::Node(Action::Secure),
+        headers: &[Header::AgeMax],
+        id: Some("listDeeds"),
+    }
 }
 
 /// A client identity and its permissions.
@@ -52,29 +98,38 @@ pub struct CredentialList {
 }
 
 /// Request to create a credential.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct NewCredential {
     /// 1 to 64 letters, digits, `-`, `_` or `.`. For certificate authentication, a name in the certificate.
     #[schema(min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9._-]+$")]
     pub name: String,
     /// Roles to grant.
-    #[schema(min_items = 1, max_items = 7)]
+    #[schema(min_items = 1, max_items = 8)]
+    #[arg(long = "role", required = true, value_name = "ROLE", value_parser = args::variant::<RoleName>())]
     pub roles: Vec<RoleName>,
     /// Task hubs the roles apply to. Absent or empty means all hubs and cluster-wide operations.
     #[serde(default)]
     #[schema(max_items = 64)]
+    #[arg(
+        long = "for-hub",
+        value_name = "HUB",
+        help = "Restrict the credential to this task hub, as --hub does"
+    )]
     pub hubs: Vec<String>,
     /// App that workers using this credential belong to. Defaults to the credential's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9._-]+$")]
+    #[arg(long)]
     pub app: Option<String>,
     /// Expiry time (RFC 3339). By default the credential never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime)]
+    #[arg(skip)]
     pub expires_at: Option<String>,
     /// Authentication method. Defaults to `token`.
     #[serde(default)]
+    #[arg(skip)]
     pub proof: AuthMethod,
 }
 
@@ -93,7 +148,7 @@ pub enum AuthMethod {
 keywords!(AuthMethod { Token: "token", Certificate: "certificate" });
 
 /// A role that a credential can hold.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum RoleName {
     /// Read-only access.
@@ -111,6 +166,8 @@ pub enum RoleName {
     SecurityAdmin,
     /// Manages hosted services, which run code on the nodes.
     Deployer,
+    /// Reads metrics, health and status, and no payloads.
+    Monitor,
 }
 
 keywords!(RoleName {
@@ -120,7 +177,8 @@ keywords!(RoleName {
     Operator: "operator",
     RecoveryAdmin: "recovery-admin",
     SecurityAdmin: "security-admin",
-    Deployer: "deployer"
+    Deployer: "deployer",
+    Monitor: "monitor"
 });
 
 /// A newly created credential.

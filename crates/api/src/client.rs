@@ -1,6 +1,6 @@
 //! Typed requests that are independent of any transport.
 
-use std::borrow::Cow;
+use std::time::Duration;
 
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -45,6 +45,10 @@ pub struct Request<T> {
     pub headers: Vec<(&'static str, String)>,
     /// Body, to be sent as `application/json`.
     pub body: Option<String>,
+    /// Whether it leaves the cluster as it is, so that a lost response means that nothing changed.
+    pub is_dry_run: bool,
+    /// How long the server may hold it, which the transport adds to its timeout.
+    pub wait: Duration,
     decoder: Decoder<T>,
 }
 
@@ -92,21 +96,34 @@ impl<T> Request<T> {
 
     /// Separates the request from its response type, so that a transport need not be generic.
     pub fn split(self) -> (Request<()>, Decoder<T>) {
-        let Self { method, path, query, headers, body, decoder } = self;
-        (Request { method, path, query, headers, body, decoder: |_| Ok(()) }, decoder)
+        let decoder = self.decoder;
+        (self.decoded_by(|_| Ok(())), decoder)
+    }
+
+    fn decoded_by<U>(self, decoder: Decoder<U>) -> Request<U> {
+        let Self { method, path, query, headers, body, is_dry_run, wait, decoder: _ } = self;
+        Request { method, path, query, headers, body, is_dry_run, wait, decoder }
     }
 }
 
 impl<T: DeserializeOwned> Request<T> {
-    pub(crate) fn new(method: Method, path: String) -> Self {
-        Self { method, path, query: String::new(), headers: Vec::new(), body: None, decoder: decode }
+    pub(crate) fn new(method: Method, path: String, is_dry_run: bool, wait: Duration) -> Self {
+        Self {
+            method,
+            path,
+            query: String::new(),
+            headers: Vec::new(),
+            body: None,
+            is_dry_run,
+            wait,
+            decoder: decode,
+        }
     }
 
     /// If `enabled`, lets the node queue the write when the partition leader is unreachable.
-    pub fn or_queue(self, enabled: bool) -> Request<MaybeQueued<T>> {
-        let Self { method, path, query, mut headers, body, .. } = self;
-        headers.extend(enabled.then(|| ("outlast-when-unreachable", "queue".to_owned())));
-        Request { method, path, query, headers, body, decoder: decode }
+    pub fn or_queue(mut self, enabled: bool) -> Request<MaybeQueued<T>> {
+        self.headers.extend(enabled.then(|| ("outlast-when-unreachable", "queue".to_owned())));
+        self.decoded_by(decode)
     }
 }
 
@@ -129,62 +146,6 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for MaybeQueued<T> {
         }
     }
 }
-
-/// The signature of a client operation, in OpenAPI terms.
-#[derive(Debug, Clone)]
-pub struct Operation {
-    /// HTTP method.
-    pub method: Method,
-    /// Path template.
-    pub path: &'static str,
-    /// Names of the query parameters.
-    pub query: Vec<String>,
-    /// Schema name of the request body, unless it is absent or arbitrary JSON.
-    pub body: Option<Cow<'static, str>>,
-    /// Schema name of the response, unless it is always empty.
-    pub response: Option<Cow<'static, str>>,
-}
-
-/// Defines a function for each operation, and `operations()`, which describes them.
-///
-/// A function takes the path parameters, then `&query`, then `&body` or an optional raw JSON `payload`.
-macro_rules! operations {
-    (@schema ()) => { None };
-    (@schema) => { None };
-    (@schema Option $name:ident) => { operations!(@schema $name) };
-    (@schema $name:ident) => { Some(<$name as utoipa::ToSchema>::name()) };
-    ($(
-        $(#[$doc:meta])*
-        fn $name:ident($($param:ident: $kind:ty),*) -> $response:tt $(<$inner:ident>)? = $method:ident $path:literal
-            $(, query: $query:ident)? $(, body: $body:ident)? $(, payload: $payload:ident)?;
-    )*) => {
-        $(
-            $(#[$doc])*
-            pub fn $name(
-                $($param: $kind,)* $(query: &$query,)? $(body: &$body,)? $(payload: Option<&$payload>,)?
-            ) -> crate::Request<$response $(<$inner>)?> {
-                let path = format!($path $(, $param = crate::percent_encode(&$param.to_string()))*);
-                crate::Request::new(http::Method::$method, path)
-                    $(.with_query::<$query>(query))?
-                    $(.with_body::<$body>(Some(body)))?
-                    $(.with_body::<$payload>(payload))?
-            }
-        )*
-
-        pub(crate) fn operations() -> Vec<crate::Operation> {
-            vec![$(crate::Operation {
-                method: http::Method::$method,
-                path: $path,
-                query: std::iter::empty()
-                    $(.chain(<$query as utoipa::IntoParams>::into_params(|| None).into_iter().map(|it| it.name)))?
-                    .collect(),
-                body: operations!(@schema $($body)?),
-                response: operations!(@schema $response $($inner)?),
-            }),*]
-        }
-    };
-}
-pub(crate) use operations;
 
 #[cfg(test)]
 mod tests {

@@ -2,28 +2,69 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::HubSurvive;
-use crate::client::operations;
 use crate::json::{whole_number, wire_names};
+use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "cluster";
+
     /// Lists the nodes of the cluster.
-    fn list_nodes() -> ClusterNodeList = GET "/api/v1/nodes";
+    ListNodes = GET "/api/v1/nodes" {
+        fn list_nodes() -> ClusterNodeList;
+        need: Need::Node(Action::Read),
+    }
+
     /// Returns a node by ID or name.
-    fn show_node(node: &str) -> ClusterNode = GET "/api/v1/nodes/{node}";
+    ShowNode = GET "/api/v1/nodes/{node}" {
+        fn show_node(node: String) -> ClusterNode;
+        need: Need::Node(Action::Read),
+    }
+
     /// Drains a node.
-    fn drain_node(node: &str) -> ClusterNode = POST "/api/v1/nodes/{node}/drain", query: DrainQuery;
+    ///
+    /// It receives no new replicas or service instances, and its existing ones move away.
+    DrainNode = POST "/api/v1/nodes/{node}/drain" {
+        fn drain_node(node: String) -> ClusterNode, query: DrainQuery, dry_run: |it| it.query.dry_run;
+        need: Need::Node(Action::Repair),
+        policy: Policy::IfChanged(AdminOp::DrainNode),
+    }
+
     /// Lets a drained node accept replicas again.
-    fn resume_node(node: &str) -> ClusterNode = POST "/api/v1/nodes/{node}/resume";
+    ResumeNode = POST "/api/v1/nodes/{node}/resume" {
+        fn resume_node(node: String) -> ClusterNode;
+        need: Need::Node(Action::Repair),
+        policy: Policy::Always(AdminOp::ResumeNode),
+    }
+
     /// Permanently removes a node.
-    fn remove_node(node: &str) -> ClusterNode = DELETE "/api/v1/nodes/{node}", query: RemoveNodeQuery;
+    ///
+    /// It must host no replica and be no partition's voter.
+    RemoveNode = DELETE "/api/v1/nodes/{node}" {
+        fn remove_node(node: String) -> ClusterNode, query: RemoveNodeQuery;
+        need: Need::Node(Action::Repair),
+        policy: Policy::PerRequest,
+    }
+
     /// Sets a node's replica limit.
-    fn limit_node(node: &str) -> ClusterNode = PUT "/api/v1/nodes/{node}/capacity", body: NodeCapacity;
+    ///
+    /// Excess replicas move away unless that reduces fault tolerance.
+    LimitNode = PUT "/api/v1/nodes/{node}/capacity" {
+        fn limit_node(node: String) -> ClusterNode, body: NodeCapacity;
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::SetCapacity),
+    }
+
     /// Returns the cluster's fault tolerance and next replica moves.
-    fn show_cluster_plan() -> ClusterPlan = GET "/api/v1/cluster/plan";
+    ShowClusterPlan = GET "/api/v1/cluster/plan" {
+        fn show_cluster_plan() -> ClusterPlan, query: ClusterPlanQuery;
+        need: Need::Node(Action::Read),
+    }
 }
 
 /// A member of the cluster.
@@ -114,16 +155,18 @@ pub struct ClusterNodeList {
 }
 
 /// The replica limit of a node.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct NodeCapacity {
     /// Maximum number of replicas, including the catalog's. Absent means unlimited.
     #[serde(default, deserialize_with = "whole_number")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(long, value_name = "COUNT", help = "Maximum number of replicas, including the catalog's")]
     pub replicas: Option<u32>,
-    /// How many of those replicas new task hubs and load balancing leave free for failover. Capped at `replicas`.
+    /// How many of those replicas new task hubs and load balancing leave free for failover. At most all of them.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(long, value_name = "COUNT")]
     pub reserve: Option<u32>,
 }
 
@@ -135,30 +178,45 @@ impl NodeCapacity {
 }
 
 /// Options for draining a node.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
 pub struct DrainQuery {
-    /// Skip the safety checks. Replicas with no destination stay on the node.
+    /// Skip the safety checks. Replicas and service instances with no destination stay on the node.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub force: bool,
     /// Check the request without changing anything.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub dry_run: bool,
 }
 
 /// Options for removing a node.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveNodeQuery {
-    /// Remove the node even if it has queued writes or does not respond. Its queued writes are lost.
+    /// Remove the node even if it does not respond, runs a needed service instance or has queued writes, which are
+    /// lost.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub force: bool,
+}
+
+/// Query parameters of the cluster plan.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ClusterPlanQuery {
+    /// Predict the loss of these nodes together: names or IDs, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "NODES")]
+    pub lose: Option<String>,
 }
 
 /// The failures that the current placement tolerates, and the next replica moves.
@@ -170,6 +228,9 @@ pub struct ClusterPlan {
     pub nodes: usize,
     /// One entry per fault domain level, from nodes outwards, followed by sites.
     pub levels: Vec<LevelTolerance>,
+    /// The effect of the loss that `lose` names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub what_if: Option<DomainImpact>,
     /// Fault tolerance per task hub, weakest first.
     pub hubs: Vec<HubTolerance>,
     /// Unmet placement goals.
@@ -231,6 +292,61 @@ pub struct DomainImpact {
     pub stopped_hubs: Vec<String>,
     /// Task hubs with a partition that has data in the domain and on no reachable voter outside it.
     pub destroyed_hubs: Vec<String>,
+    /// The task hubs that are not known to keep running.
+    #[serde(default)]
+    pub hubs: Vec<HubPrediction>,
+}
+
+impl DomainImpact {
+    /// The task hubs that stop, or have stopped.
+    pub fn stopping(&self) -> impl Iterator<Item = &HubPrediction> {
+        self.hubs.iter().filter(|it| it.outcome >= HubOutcome::Stops)
+    }
+}
+
+/// What a task hub does after a loss.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct HubPrediction {
+    /// Task hub name.
+    pub hub: String,
+    /// Whether its work continues.
+    pub outcome: HubOutcome,
+    /// Why, or what ends a pause. May be empty if it keeps running.
+    pub reason: String,
+}
+
+/// Whether a task hub's work continues, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HubOutcome {
+    /// Work pauses for at most an election.
+    KeepsRunning,
+    /// The hub serves clients, but no worker is connected now.
+    NoWorkers,
+    /// Work resumes without an operator, after a failover or the restart of a hosted service.
+    Pauses,
+    /// An observation is missing.
+    Unknown,
+    /// Work waits until the nodes or workers return, or an operator acts.
+    Stops,
+    /// Work has stopped without this loss.
+    AlreadyStopped,
+}
+
+keywords!(HubOutcome {
+    KeepsRunning: "keeps_running",
+    NoWorkers: "no_workers",
+    Pauses: "pauses",
+    Unknown: "unknown",
+    Stops: "stops",
+    AlreadyStopped: "already_stopped",
+});
+
+impl HubOutcome {
+    /// Its name in prose.
+    pub fn words(self) -> String {
+        self.to_string().replace('_', " ")
+    }
 }
 
 /// How many node failures it takes to stop a task hub.

@@ -1,58 +1,129 @@
 //! Reliable dictionaries and queues, their transactions, and the active processes of a stateful service.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
 use crate::json::{as_decimal, decimal, present};
 use crate::keyword::keywords;
+use crate::operation::operations;
 use crate::{AsOf, NewHolder, PageQuery, ReleaseSingletonQuery};
 
 operations! {
+    tag = "collections";
+
     /// Lists the dictionaries of all partitions.
-    fn list_dictionaries(hub: &str) -> CollectionList = GET "/api/v1/hubs/{hub}/dictionaries", query: PageQuery;
+    ListDictionaries = GET "/api/v1/hubs/{hub}/dictionaries" {
+        fn list_dictionaries(hub: String) -> CollectionList, query: PageQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Lists the entries of a dictionary.
-    fn list_dictionary_entries(hub: &str, name: &str) -> CollectionItemList =
-        GET "/api/v1/hubs/{hub}/dictionaries/{name}", query: CollectionItemQuery;
-    /// Returns a dictionary entry.
-    fn show_dictionary_entry(hub: &str, name: &str, key: &str) -> CollectionItem =
-        GET "/api/v1/hubs/{hub}/dictionaries/{name}/{key}", query: PartitionChoice;
+    ListDictionaryEntries = GET "/api/v1/hubs/{hub}/dictionaries/{name}" {
+        fn list_dictionary_entries(hub: String, name: String) -> CollectionItemList,
+            query: CollectionItemQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
+    /// Returns a dictionary entry with its version.
+    ShowDictionaryEntry = GET "/api/v1/hubs/{hub}/dictionaries/{name}/{key}" {
+        fn show_dictionary_entry(hub: String, name: String, key: String) -> CollectionItem,
+            query: PartitionChoice;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Sets a dictionary entry.
-    fn put_dictionary_entry(hub: &str, name: &str, key: &str) -> TransactionResult =
-        PUT "/api/v1/hubs/{hub}/dictionaries/{name}/{key}", query: PartitionChoice, payload: RawValue;
-    /// Deletes a dictionary entry.
-    fn delete_dictionary_entry(hub: &str, name: &str, key: &str) -> TransactionResult =
-        DELETE "/api/v1/hubs/{hub}/dictionaries/{name}/{key}", query: PartitionChoice;
+    PutDictionaryEntry = PUT "/api/v1/hubs/{hub}/dictionaries/{name}/{key}" {
+        fn put_dictionary_entry(hub: String, name: String, key: String) -> TransactionResult,
+            query: PartitionChoice, payload: RawValue;
+        need: Need::Hub(Action::Write),
+        input: Input::Payload("The value: any JSON"),
+        headers: &[Header::IdempotencyKey],
+    }
+
+    /// Deletes a dictionary entry if it exists.
+    DeleteDictionaryEntry = DELETE "/api/v1/hubs/{hub}/dictionaries/{name}/{key}" {
+        fn delete_dictionary_entry(hub: String, name: String, key: String) -> TransactionResult,
+            query: PartitionChoice;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Lists the queues of all partitions.
-    fn list_queues(hub: &str) -> CollectionList = GET "/api/v1/hubs/{hub}/queues", query: PageQuery;
+    ListQueues = GET "/api/v1/hubs/{hub}/queues" {
+        fn list_queues(hub: String) -> CollectionList, query: PageQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Lists the items of a queue without removing them.
-    fn list_queue_items(hub: &str, name: &str) -> CollectionItemList =
-        GET "/api/v1/hubs/{hub}/queues/{name}", query: CollectionItemQuery;
+    ///
+    /// To consume the first one, pass its version to a `dequeue` operation in a transaction.
+    ListQueueItems = GET "/api/v1/hubs/{hub}/queues/{name}" {
+        fn list_queue_items(hub: String, name: String) -> CollectionItemList, query: CollectionItemQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Appends an item to a queue.
-    fn enqueue(hub: &str, name: &str) -> TransactionResult =
-        POST "/api/v1/hubs/{hub}/queues/{name}", query: PartitionChoice, payload: RawValue;
-    /// Commits a transaction.
-    fn transact(hub: &str) -> TransactionResult =
-        POST "/api/v1/hubs/{hub}/transactions", query: PartitionChoice, body: Transaction;
-    /// Lists the active processes.
-    fn list_active_processes(hub: &str) -> ActiveProcessList = GET "/api/v1/hubs/{hub}/active-processes";
+    Enqueue = POST "/api/v1/hubs/{hub}/queues/{name}" {
+        fn enqueue(hub: String, name: String) -> TransactionResult, query: PartitionChoice, payload: RawValue;
+        need: Need::Hub(Action::Write),
+        input: Input::Payload("The item: any JSON"),
+        headers: &[Header::IdempotencyKey],
+    }
+
+    /// Commits a transaction on one partition's dictionaries and queues.
+    ///
+    /// Returns 409 if a version has changed or the fence is stale. A dry run needs only read permission.
+    Transact = POST "/api/v1/hubs/{hub}/transactions" {
+        fn transact(hub: String) -> TransactionResult,
+            query: PartitionChoice, body: Transaction, dry_run: |it| it.body.dry_run;
+        need: Need::HubOr(Action::Write, Action::Read, "in a dry run"),
+        headers: &[Header::IdempotencyKey],
+    }
+
+    /// Lists the active process of each partition.
+    ListActiveProcesses = GET "/api/v1/hubs/{hub}/active-processes" {
+        fn list_active_processes(hub: String) -> ActiveProcessList;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Makes the caller a partition's active process, or renews its lease.
-    fn hold_active_process(hub: &str, number: u32) -> ActiveProcess =
-        POST "/api/v1/hubs/{hub}/active-processes/{number}", body: NewHolder;
-    /// Gives up the active role.
-    fn release_active_process(hub: &str, number: u32) -> () =
-        DELETE "/api/v1/hubs/{hub}/active-processes/{number}", query: ReleaseSingletonQuery;
+    ///
+    /// Returns 409 while another process is active.
+    HoldActiveProcess = POST "/api/v1/hubs/{hub}/active-processes/{number}" {
+        fn hold_active_process(hub: String, number: u32) -> ActiveProcess, body: NewHolder;
+        need: Need::Hub(Action::Write),
+    }
+
+    /// Gives up a partition's active role before its lease expires.
+    ReleaseActiveProcess = DELETE "/api/v1/hubs/{hub}/active-processes/{number}" {
+        fn release_active_process(hub: String, number: u32) -> (), query: ReleaseSingletonQuery;
+        need: Need::Hub(Action::Write),
+        statuses: &[(204, "The named holder is no longer active")],
+    }
 }
 
 /// Selects a partition.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct PartitionChoice {
     /// Partition number. Defaults to 0.
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        requires = "name",
+        help = "Partition number [default: 0; lists cover all partitions]"
+    )]
     pub partition: Option<u32>,
-    /// Instead of `partition`: text that is hashed to a partition, as an instance ID is.
+    /// Instead of a partition number: text that is hashed to a partition, as an instance ID is.
+    #[arg(long, value_name = "TEXT", requires = "name", conflicts_with = "partition")]
     pub partition_key: Option<String>,
 }
 

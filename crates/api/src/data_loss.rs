@@ -1,43 +1,69 @@
 //! What follows a recovery that may have lost data: the decision, broken relations, and the policy that automates both.
 
+use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Recovery;
-use crate::client::operations;
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "cluster";
+
     /// Records the decision about a recovery's data loss.
-    fn decide_recovery(number: u32) -> Recovery = POST "/api/v1/recoveries/{number}/decision", body: DecideRequest;
-    /// Lists the relations that data loss has broken.
-    fn list_broken_relations(hub: &str) -> BrokenRelations = GET "/api/v1/hubs/{hub}/broken-relations";
+    ///
+    /// `keep` thaws the partitions. `restore` keeps them frozen and overrules the handler; it does not start the restore.
+    DecideRecovery = POST "/api/v1/recoveries/{number}/decision" {
+        fn decide_recovery(number: u32) -> Recovery, body: DecideRequest;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::DecideRecovery),
+    }
+
+    /// Lists the parent, child, lock and call relations that data loss has broken.
+    ///
+    /// It reads every instance and entity of a task hub that was ever recovered.
+    ListBrokenRelations = GET "/api/v1/hubs/{hub}/broken-relations" {
+        fn list_broken_relations(hub: String) -> BrokenRelations;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Returns a task hub's recovery policy.
-    fn show_recovery_policy(hub: &str) -> RecoveryPolicy = GET "/api/v1/hubs/{hub}/recovery-policy";
-    /// Changes a task hub's recovery policy.
-    fn set_recovery_policy(hub: &str) -> RecoveryPolicy = POST "/api/v1/hubs/{hub}/recovery-policy", body: RecoveryPolicyChange;
+    ShowRecoveryPolicy = GET "/api/v1/hubs/{hub}/recovery-policy" {
+        fn show_recovery_policy(hub: String) -> RecoveryPolicy;
+        need: Need::Hub(Action::Read),
+    }
+
+    /// Changes a task hub's quorum loss wait or data-loss handler.
+    SetRecoveryPolicy = POST "/api/v1/hubs/{hub}/recovery-policy" {
+        fn set_recovery_policy(hub: String) -> RecoveryPolicy,
+            body: RecoveryPolicyChange, dry_run: |it| it.body.dry_run;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+    }
 }
 
 /// The response to possible or certain data loss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum DataLossDecision {
-    /// Thaw the partitions with the data that survived.
+    /// Continue with the data that survived.
     Keep,
-    /// Leave them frozen until the task hub is replaced from its backup.
+    /// Leave the partitions frozen until the whole task hub is replaced from its backup.
     Restore,
 }
 
 keywords!(DataLossDecision { Keep: "keep", Restore: "restore" });
 
 /// A decision about a recovery's data loss.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct DecideRequest {
     /// What to do.
     pub decision: DataLossDecision,
-    /// Thaw without waiting for the hub's minimum number of replicas.
+    /// With `keep`: thaw without waiting for the hub's minimum number of replicas.
     #[serde(default)]
+    #[arg(long)]
     pub accept_single_copy: bool,
 }
 
@@ -104,20 +130,24 @@ pub struct RecoveryPolicy {
 }
 
 /// A change of a recovery policy. Absent values are kept.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent JSON fields")]
 pub struct RecoveryPolicyChange {
-    /// A duration such as `30m`, or `infinite`.
+    /// Recover partitions automatically after this long without a quorum, such as `30m`; or `infinite`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "DURATION")]
     pub quorum_loss_wait: Option<String>,
-    /// Required with a finite wait.
+    /// Confirms that a finite wait may discard acknowledged writes. Required with one.
     #[serde(default)]
+    #[arg(long, requires = "quorum_loss_wait")]
     pub accept_data_loss: bool,
-    /// An orchestration in another task hub, as `HUB/ORCHESTRATION`, or `none`.
+    /// The orchestration in another task hub that decides after data loss, as `HUB/ORCHESTRATION`; or `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HUB/ORCHESTRATION")]
     pub handler: Option<String>,
-    /// Return the resulting policy without storing it.
+    /// Report the resulting policy without storing it.
     #[serde(default)]
+    #[arg(long)]
     pub dry_run: bool,
 }

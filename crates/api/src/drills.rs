@@ -1,26 +1,52 @@
 //! Disaster drills and their reports. A client runs the drill; the cluster records it and cleans up.
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Warning;
-use crate::client::operations;
 use crate::json::{required_whole_number, whole_number, wire_names};
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "cluster";
+
     /// Lists running and recent drills.
-    fn list_drills() -> DrillList = GET "/api/v1/drills";
+    ListDrills = GET "/api/v1/drills" {
+        fn list_drills() -> DrillList;
+        need: Need::Node(Action::Read),
+    }
+
     /// Registers a drill and reserves its scratch hub.
-    fn begin_drill() -> Drill = POST "/api/v1/drills", body: NewDrill;
+    ///
+    /// `outlast drill run` calls this, and then runs the drill through the other operations.
+    BeginDrill = POST "/api/v1/drills" {
+        fn begin_drill() -> Drill, body: NewDrill;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::BeginDrill),
+    }
+
     /// Returns a drill with its report.
-    fn show_drill(number: u64) -> Drill = GET "/api/v1/drills/{number}";
+    ShowDrill = GET "/api/v1/drills/{number}" {
+        fn show_drill(number: u64) -> Drill;
+        need: Need::Node(Action::Read),
+    }
+
     /// Renews or ends a drill.
-    fn update_drill(number: u64) -> () = PUT "/api/v1/drills/{number}", body: DrillUpdate;
+    ///
+    /// A drill that is not renewed within `drills.timeout` is aborted. An abort ends its faults even while the catalog
+    /// is unavailable.
+    UpdateDrill = PUT "/api/v1/drills/{number}" {
+        fn update_drill(number: u64) -> (), body: DrillUpdate;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+        statuses: &[(204, "Recorded")],
+    }
 }
 
 /// The disaster that a drill practises.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrillKind {
     /// One node crashes.
@@ -37,7 +63,7 @@ pub enum DrillKind {
     DataLoss,
     /// A task hub is removed, and restored from its backup.
     Restore,
-    /// A task hub moves to a linked cluster and back.
+    /// A task hub moves to the standby cluster and back.
     Switchover,
 }
 

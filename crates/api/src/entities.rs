@@ -1,32 +1,95 @@
 //! Durable entities and their locks.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
 use crate::json::{present, wire_names};
-use crate::{AsOf, Done, Purged};
+use crate::operation::operations;
+use crate::{AsOf, Done, EntityCall, Purged, Scan, WaitQuery};
 
 operations! {
+    tag = "entities";
+
     /// Lists entities.
-    fn list_entities(hub: &str) -> EntityList = GET "/api/v1/hubs/{hub}/entities", query: EntityQuery;
+    ListEntities = GET "/api/v1/hubs/{hub}/entities" {
+        fn list_entities(hub: String) -> EntityList, query: EntityQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Returns an entity with its state.
-    fn show_entity(hub: &str, id: &str) -> Entity = GET "/api/v1/hubs/{hub}/entities/{id}";
+    ShowEntity = GET "/api/v1/hubs/{hub}/entities/{id}" {
+        fn show_entity(hub: String, id: String) -> Entity;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Sends a one-way operation to an entity.
-    fn signal_entity(hub: &str, id: &str, name: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", query: SignalQuery, payload: RawValue;
-    /// Lists the signals that are scheduled for an entity.
-    fn list_entity_signals(hub: &str, id: &str) -> ScheduledSignals =
-        GET "/api/v1/hubs/{hub}/entities/{id}/signals", query: SignalsQuery;
-    /// Cancels an entity's scheduled signals, and discards those that it sends to itself until it is resumed.
-    fn stop_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/stop";
+    SignalEntity = POST "/api/v1/hubs/{hub}/entities/{id}/signals/{name}" {
+        fn signal_entity(hub: String, id: String, name: String) -> Done,
+            query: SignalQuery, payload: RawValue;
+        need: Need::Hub(Action::Write),
+        input: Input::OptionalPayload("The operation's input: any JSON"),
+        headers: &[Header::IdempotencyKey, Header::WhenUnreachable],
+    }
+
+    /// Calls an entity operation and waits for its result.
+    ///
+    /// A failed operation is a successful request, with `failure` set. A request with the same idempotency key queues
+    /// nothing and gets the same result, while the operation waits and for 10 minutes after it has run.
+    CallEntity = POST "/api/v1/hubs/{hub}/entities/{id}/calls/{name}" {
+        fn call_entity(hub: String, id: String, name: String) -> EntityCall,
+            query: WaitQuery, payload: RawValue;
+        need: Need::Hub(Action::Write),
+        input: Input::OptionalPayload("The operation's input: any JSON"),
+        headers: &[Header::IdempotencyKey],
+        statuses: &[(200, ""), (202, "Queued but not run yet; repeat the request with its `idempotency_key`")],
+    }
+
+    /// Lists the signals that are scheduled for an entity, which need not exist yet.
+    ListEntitySignals = GET "/api/v1/hubs/{hub}/entities/{id}/signals" {
+        fn list_entity_signals(hub: String, id: String) -> ScheduledSignals, query: SignalsQuery;
+        need: Need::Hub(Action::Read),
+    }
+
+    /// Stops an entity that signals itself.
+    ///
+    /// Cancels all of its scheduled signals, and discards the signals that it sends to itself until it is resumed. Its state
+    /// is kept, and other operations still run.
+    StopEntity = POST "/api/v1/hubs/{hub}/entities/{id}/stop" {
+        fn stop_entity(hub: String, id: String) -> Done;
+        need: Need::Hub(Action::Purge),
+    }
+
     /// Resumes a stuck or stopped entity.
-    fn resume_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/resume";
+    ResumeEntity = POST "/api/v1/hubs/{hub}/entities/{id}/resume" {
+        fn resume_entity(hub: String, id: String) -> Done;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Releases the lock that an instance holds on an entity.
-    fn unlock_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/unlock", query: UnlockQuery;
+    ///
+    /// This repairs a lock that data loss has orphaned. The holder is not notified.
+    UnlockEntity = POST "/api/v1/hubs/{hub}/entities/{id}/unlock" {
+        fn unlock_entity(hub: String, id: String) -> Done, query: UnlockQuery;
+        need: Need::Hub(Action::Purge),
+        policy: Policy::Always(AdminOp::UnlockEntity),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Deletes an entity's state.
-    fn delete_entity(hub: &str, id: &str) -> Purged = DELETE "/api/v1/hubs/{hub}/entities/{id}";
+    ///
+    /// Pending operations then run on an entity without state. If the entity is stopped, they are discarded instead, and
+    /// calls fail. An entity that has only pending operations must be stopped first.
+    DeleteEntity = DELETE "/api/v1/hubs/{hub}/entities/{id}" {
+        fn delete_entity(hub: String, id: String) -> Purged;
+        need: Need::Hub(Action::Purge),
+        headers: &[Header::IdempotencyKey],
+        statuses: &[(200, "`purged` is 0 if the entity had no state")],
+    }
 }
 
 /// Selects a page of scheduled signals.
@@ -62,11 +125,12 @@ pub struct ScheduledSignal {
 }
 
 /// Query parameters of an unlock.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct UnlockQuery {
     /// The instance that holds the lock. If another one holds it, nothing changes.
+    #[arg(long, value_name = "INSTANCE")]
     pub holder: String,
 }
 
@@ -83,6 +147,9 @@ pub struct EntityList {
     /// Staleness of the data, if it was read from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<AsOf>,
+    /// Set if the request had `where`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scan: Option<Scan>,
 }
 
 /// A durable entity.
@@ -119,6 +186,21 @@ pub struct Entity {
     /// Staleness of the data, if it was read from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<AsOf>,
+    /// The last 8 signals and calls from clients with a credential, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub requests: Vec<EntityRequest>,
+}
+
+/// A signal or a call that an entity has received.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct EntityRequest {
+    /// When it was accepted.
+    pub at: String,
+    /// The credential or user that sent it.
+    pub caller: String,
+    /// What it did, such as `signal add`.
+    pub name: String,
 }
 
 /// A lock on an entity.
@@ -180,45 +262,59 @@ pub enum LockSummary {
 }
 
 /// Filters and pages a list of entities.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct EntityQuery {
     /// Entity ID prefix.
     #[param(example = "@counter@")]
+    #[arg(long)]
     pub prefix: Option<String>,
-    /// Modified at or after this time (RFC 3339).
+    /// Only entities for which this CEL expression is true, such as `state.balance < 0`.
+    #[serde(rename = "where")]
+    #[param(max_length = 2048, example = "state.balance < 0")]
+    #[arg(long = "where", value_name = "EXPRESSION", value_parser = crate::args::not_empty())]
+    pub expression: Option<String>,
+    /// Only entities modified at or after this time, such as 2027-01-05 or "10m ago".
     #[param(format = DateTime)]
+    #[arg(long = "updated-from", value_name = "TIME")]
     pub modified_from: Option<String>,
-    /// Modified before this time (RFC 3339).
+    /// Only entities modified before this time, such as 2027-01-05 or "10m ago".
     #[param(format = DateTime)]
+    #[arg(long = "updated-before", value_name = "TIME")]
     pub modified_before: Option<String>,
     /// Only entities that no worker can run.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub stuck: bool,
-    /// Only locked entities, with waiters and lock issues. All filters except `prefix` are ignored.
+    /// Only locked entities, with waiters and lock issues. Of the filters, only the prefix applies.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long, conflicts_with_all = ["stuck", "values", "expression", "modified_from", "modified_before"])]
     pub locked: bool,
     /// Include entity states.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub values: bool,
     /// Page size, from 1 to 1000. Defaults to 100.
     #[param(minimum = 1, maximum = 1000)]
+    #[arg(skip)]
     pub limit: Option<usize>,
     /// The `next` value of the previous page, requested with the same filters.
+    #[arg(skip)]
     pub cursor: Option<String>,
 }
 
 /// Options for signalling an entity.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct SignalQuery {
-    /// Earliest delivery time (RFC 3339). Defaults to now.
+    /// Earliest delivery time, such as 2027-01-05T09:00Z or "in 2h". Defaults to now.
     #[param(format = DateTime)]
+    #[arg(long, value_name = "TIME")]
     pub at: Option<String>,
 }

@@ -1,46 +1,66 @@
 //! Fault injection.
 
+use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::client::operations;
+use crate::args;
 use crate::json::{whole_number, wire_names};
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "cluster";
+
     /// Lists active and recent faults, and the nodes that accept faults.
-    fn list_faults() -> FaultList = GET "/api/v1/faults";
-    /// Injects a fault.
-    fn start_fault() -> Fault = POST "/api/v1/faults", body: NewFault;
+    ListFaults = GET "/api/v1/faults" {
+        fn list_faults() -> FaultList;
+        need: Need::Node(Action::Read),
+    }
+
+    /// Injects a fault, which expires automatically.
+    ///
+    /// Quorum loss, data loss and `force` also need the recovery-admin role.
+    StartFault = POST "/api/v1/faults" {
+        fn start_fault() -> Fault, body: NewFault, dry_run: |it| it.body.dry_run;
+        need: Need::Node(Action::Administer),
+        policy: Policy::PerRequest,
+    }
+
     /// Ends a fault before it expires.
-    fn stop_fault(number: u64) -> () = DELETE "/api/v1/faults/{number}";
+    StopFault = DELETE "/api/v1/faults/{number}" {
+        fn stop_fault(number: u64) -> ();
+        need: Need::Node(Action::Repair),
+        policy: Policy::Always(AdminOp::StopFault),
+        statuses: &[(204, "The fault has ended")],
+    }
 }
 
 /// The longest duration of a fault.
 pub const FAULT_SECONDS_MAX: u32 = 3_600;
 
 /// What a fault does.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
-    /// Crashes and restarts `nodes`. The others reject them for the duration.
+    /// Crashes and restarts the nodes. With a duration, they stay disconnected that long.
     #[default]
     RestartNode,
-    /// Kills the instances of `service` on `nodes`.
+    /// Kills one instance of the service, or those on the nodes.
     RestartService,
-    /// Closes the replicas of `hub` on `nodes`.
+    /// Closes the hub's replicas on the nodes.
     PauseReplica,
-    /// Moves the leaders of `hub` to other replicas, or to `nodes`.
+    /// Moves the hub's leaders to other replicas, or to the nodes.
     MoveLeader,
-    /// Disconnects `nodes` from the other nodes, or only from `peers`.
+    /// Disconnects the nodes from all others, or only from the peers.
     CutLinks,
-    /// Fails the uploads of `hub`, or all object store access.
+    /// Fails the uploads of the hub, or all object store access.
     BlockArchive,
     /// Closes a majority of each partition's replicas.
     QuorumLoss,
-    /// The same, and a recovery treats those replicas as destroyed.
+    /// Closes a majority, and a recovery treats those replicas as destroyed. Needs a verified backup.
     PartialDataLoss,
-    /// Closes all replicas, and a recovery treats them as destroyed.
+    /// Closes all replicas, and a recovery treats them as destroyed. Needs a verified backup.
     FullDataLoss,
 }
 
@@ -69,40 +89,55 @@ impl FaultKind {
 }
 
 /// Request to inject a fault.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct NewFault {
-    /// Determines which of the other fields apply.
+    /// The fault, which determines which of the other options apply.
+    #[arg(value_parser = args::variant::<FaultKind>())]
     pub kind: FaultKind,
     /// Names or IDs of the target nodes.
     #[serde(default)]
+    #[arg(long = "node", value_name = "NODE", value_delimiter = ',')]
     pub nodes: Vec<String>,
     /// The other ends of the links to cut. By default, all other nodes.
     #[serde(default)]
+    #[arg(long = "peer", value_name = "NODE", value_delimiter = ',')]
     pub peers: Vec<String>,
     /// Task hub name.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub hub: Option<String>,
     /// One partition of the hub. By default, all.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(long, value_name = "NUMBER")]
     pub partition: Option<u32>,
     /// Name of a hosted service.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
     /// Duration. By default 0 for a restart, 600 for data loss, and otherwise 60.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 3_600)]
+    #[arg(
+        long = "for",
+        value_name = "DURATION",
+        value_parser = args::duration::seconds_within(0..=3_600),
+        help = "How long it lasts, at most 1h [default: 0 for a restart, 10m for data loss, otherwise 1m]",
+    )]
     pub seconds: Option<u32>,
     /// The scratch hub of a running drill. The fault ends with that drill.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub drill: Option<String>,
-    /// Inject it even if a Raft group would lose its quorum.
+    /// Inject it even if a partition or the catalog would lose its quorum.
     #[serde(default)]
+    #[arg(long)]
     pub force: bool,
     /// Check the request without changing anything.
     #[serde(default)]
+    #[arg(long)]
     pub dry_run: bool,
 }
 

@@ -1,19 +1,42 @@
 //! Cluster health and reports from external watchdogs.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::args;
 use crate::json::whole_number;
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "cluster";
+
     /// Returns the health of the cluster and its components.
-    fn show_health() -> ClusterHealth = GET "/api/v1/health", query: HealthQuery;
+    ///
+    /// Any node responds, even without quorum.
+    ShowHealth = GET "/api/v1/health" {
+        fn show_health() -> ClusterHealth, query: HealthQuery;
+        need: Need::Node(Action::Monitor),
+    }
+
     /// Stores a health report.
-    fn report_health() -> () = PUT "/api/v1/health/report", query: HealthReportQuery, body: NewHealthReport;
+    ///
+    /// It replaces the report with the same subject, source and property.
+    ReportHealth = PUT "/api/v1/health/report" {
+        fn report_health() -> (), query: HealthReportQuery, body: NewHealthReport;
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::ReportHealth),
+        statuses: &[(204, "Stored")],
+    }
+
     /// Withdraws a health report.
-    fn withdraw_report() -> () = DELETE "/api/v1/health/report", query: HealthReportQuery;
+    WithdrawReport = DELETE "/api/v1/health/report" {
+        fn withdraw_report() -> (), query: HealthReportQuery;
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::ReportHealth),
+        statuses: &[(204, "Withdrawn")],
+    }
 }
 
 /// A health level.
@@ -74,53 +97,70 @@ pub struct HealthFinding {
 
 /// Tolerances for aggregation. While the share of children in error (rounded up) is tolerated, the parent
 /// only has a warning.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
 pub struct HealthQuery {
     /// Treat warnings as errors.
+    #[arg(long)]
     pub warning_is_error: bool,
-    /// Percentage of nodes that may be in error.
+    /// Also require a backup of every task hub and a recovery-admin credential, and treat warnings as errors. On a node
+    /// that serves TLS, `warning_is_error` implies this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
+    pub production: bool,
+    /// Percentage of nodes (rounded up) that may be in error before the cluster is.
     #[param(maximum = 100)]
+    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = clap::value_parser!(u8).range(..=100))]
     pub unhealthy_nodes: u8,
-    /// Percentage of task hubs that may be in error.
+    /// Percentage of task hubs that may be in error before the cluster is.
     #[param(maximum = 100)]
+    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = clap::value_parser!(u8).range(..=100))]
     pub unhealthy_hubs: u8,
-    /// Percentage of each task hub's partitions that may be in error.
+    /// Percentage of a task hub's partitions that may be in error before the hub is.
     #[param(maximum = 100)]
+    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = clap::value_parser!(u8).range(..=100))]
     pub unhealthy_partitions: u8,
 }
 
 /// Identifies a health report.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct HealthReportQuery {
     /// `cluster`, `catalog`, `node/NAME`, `hub/NAME` or `hub/NAME/PARTITION`.
     pub subject: String,
     /// The reporter: any name except `outlast`.
+    #[arg(long, value_name = "NAME")]
     pub source: String,
     /// The aspect concerned, such as `disk`.
+    #[arg(long, value_name = "NAME")]
     pub property: String,
 }
 
 /// A health report from a watchdog.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewReport)]
 pub struct NewHealthReport {
     /// Severity.
+    #[arg(value_parser = args::choice::<HealthState>(&["ok", "warning", "error"]))]
     pub health: HealthState,
     /// Time to live, such as `5m`. At most 30 days.
+    #[arg(long, value_name = "DURATION", default_value = "5m")]
     pub ttl: String,
     /// One line of human-readable explanation.
     #[serde(default)]
+    #[arg(default_value = "", hide_default_value = true)]
     pub description: String,
     /// Remove the report when it expires. By default an expired report becomes an error.
     #[serde(default)]
+    #[arg(long)]
     pub remove_when_expired: bool,
     /// Orders reports: one with a lower number than the stored report is rejected.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(long, value_name = "NUMBER")]
     pub sequence: Option<u32>,
 }

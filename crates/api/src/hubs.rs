@@ -2,32 +2,81 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::args;
 use crate::json::{lenient, whole_number, wire_names};
 use crate::keyword::keywords;
 use crate::limits::OnNondeterminism;
+use crate::operation::operations;
 use crate::{AsOf, HubOwnership, LockSummary, Status};
 
 operations! {
+    tag = "hubs";
+
     /// Lists task hubs.
-    fn list_hubs() -> HubList = GET "/api/v1/hubs";
+    ListHubs = GET "/api/v1/hubs" {
+        fn list_hubs() -> HubList;
+        need: Need::Node(Action::Read),
+    }
+
     /// Creates a task hub.
-    fn create_hub() -> Hub = POST "/api/v1/hubs", body: NewHub;
+    CreateHub = POST "/api/v1/hubs" {
+        fn create_hub() -> Hub, body: NewHub;
+        need: Need::Somewhere(Action::Administer),
+        policy: Policy::Always(AdminOp::CreateHub),
+        statuses: &[(201, "")],
+    }
+
     /// Returns a task hub.
-    fn show_hub(hub: &str) -> Hub = GET "/api/v1/hubs/{hub}";
-    /// Soft-deletes a task hub. With `final=true`, permanently removes a deleted hub.
-    fn delete_hub(hub: &str) -> Option<Hub> = DELETE "/api/v1/hubs/{hub}", query: DeleteHubQuery;
+    ShowHub = GET "/api/v1/hubs/{hub}" {
+        fn show_hub(hub: String) -> Hub;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
+    /// Soft-deletes a task hub.
+    ///
+    /// With `final=true`, permanently removes a deleted hub.
+    DeleteHub = DELETE "/api/v1/hubs/{hub}" {
+        fn delete_hub(hub: String) -> Option<Hub>, query: DeleteHubQuery;
+        need: Need::HubOr(Action::Administer, Action::Recover, "with `final`"),
+        policy: Policy::PerRequest,
+        statuses: &[(200, ""), (204, "Permanently removed")],
+        wait: TRANSFER_WAIT,
+    }
+
     /// Undeletes a soft-deleted task hub.
-    fn undelete_hub(hub: &str) -> Hub = POST "/api/v1/hubs/{hub}/undelete";
+    UndeleteHub = POST "/api/v1/hubs/{hub}/undelete" {
+        fn undelete_hub(hub: String) -> Hub;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::Always(AdminOp::UndeleteHub),
+        wait: TRANSFER_WAIT,
+    }
+
     /// Sets a task hub's placement constraints.
-    fn place_hub(hub: &str) -> Hub =
-        PUT "/api/v1/hubs/{hub}/placement", query: PlacementQuery, body: HubPlacement;
+    ///
+    /// Replicas that violate them move.
+    PlaceHub = PUT "/api/v1/hubs/{hub}/placement" {
+        fn place_hub(hub: String) -> Hub,
+            query: PlacementQuery, body: HubPlacement, dry_run: |it| it.query.dry_run;
+        need: Need::Hub(Action::Administer),
+        policy: Policy::Always(AdminOp::SetPlacement),
+        tag: "cluster",
+    }
+
     /// Sets a task hub's replica count and failure level.
-    fn replicate_hub(hub: &str) -> Hub =
-        PUT "/api/v1/hubs/{hub}/replication", query: PlacementQuery, body: HubReplication;
+    ///
+    /// The hub stays online.
+    ReplicateHub = PUT "/api/v1/hubs/{hub}/replication" {
+        fn replicate_hub(hub: String) -> Hub,
+            query: PlacementQuery, body: HubReplication, dry_run: |it| it.query.dry_run;
+        need: Need::Hub(Action::Administer),
+        policy: Policy::Always(AdminOp::SetReplication),
+        tag: "cluster",
+    }
 }
 
 /// A task hub.
@@ -46,7 +95,7 @@ pub struct Hub {
     /// URL of its backup location. Absent if backup is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
-    /// Number of partitions, fixed at creation.
+    /// Number of partitions.
     pub partitions: u32,
     /// Execution mode, fixed at creation.
     pub mode: HubMode,
@@ -220,84 +269,116 @@ pub struct HubList {
 }
 
 /// Request to create a task hub.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct NewHub {
-    /// 1 to 64 letters, digits, `-` or `_`, starting with a letter.
+    /// Task hub name: 1 to 64 letters, digits, `-` or `_`, starting with a letter.
     #[schema(min_length = 1, max_length = 64, pattern = "^[A-Za-z][A-Za-z0-9_-]*$")]
+    #[arg(value_name = "HUB")]
     pub name: String,
     /// Number of partitions. Defaults to the node's `hubs.partitions`.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1024)]
+    #[arg(long, value_name = "COUNT")]
     pub partitions: Option<u32>,
-    /// Execution mode. Defaults to the node's `hubs.mode`.
+    /// Whether activities wait until their scheduling is committed (conservative) or may start earlier. Fixed at
+    /// creation. Defaults to the node's `hubs.mode`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_parser = args::choice::<HubMode>(&["conservative", "speculative"]))]
     pub mode: Option<HubMode>,
     /// Keep the state only in memory, without backups. It may be lost when most of its nodes restart together.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "args::is_unset")]
+    #[arg(long, action = clap::ArgAction::SetTrue)]
     pub volatile: Option<bool>,
-    /// The failure level to survive. Defaults to `host`.
+    /// The largest failure that the hub must tolerate. Defaults to `host`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_parser = args::choice::<HubSurvive>(&["host", "zone", "region"]))]
     pub survive: Option<HubSurvive>,
     /// Target number of replicas per partition. Defaults to 3.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 9)]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
     pub replicas: Option<u32>,
-    /// Minimum number of replicas, at most `replicas`. Defaults to 2, or 1 with a single replica.
+    /// Minimum number of replicas, at most the target. Below it, the hub is not placed and its health is an error.
+    /// Defaults to 2, or 1 with a single replica.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 9)]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
     pub replicas_min: Option<u32>,
     /// Create the hub even if all nodes share one fault domain, or one domain of the level to survive.
-    /// Also accepted as `accept_one_domain`.
-    #[serde(default, alias = "accept_one_domain")]
+    #[serde(default)]
+    #[arg(
+        long = "accept-one-domain",
+        help = "Create the hub even if all nodes share one fault domain, or one domain at the level of --survive"
+    )]
     pub one_domain_is_fine: bool,
     /// Placement constraints. None by default.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[command(flatten)]
     pub placement: Option<HubPlacement>,
     /// The only app whose workers receive work. By default, or if empty, workers of any app do.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64, pattern = "^[A-Za-z0-9._-]*$")]
+    #[arg(long)]
     pub app: Option<String>,
+    /// Whether the workers of one site receive its work, or those of every site. Defaults to `one-site`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "MODE", value_parser = args::choice::<HubOwnership>(&["one-site", "every-site"]))]
+    pub ownership: Option<HubOwnership>,
     /// Whether the hub fails over when the owner site has no workers. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(
+        long,
+        value_name = "MODE",
+        value_parser = args::switch(),
+        help = "Fail over when the owner site has no workers. Turn it off for workers that scale to zero [default: on]",
+    )]
     pub follow_workers: Option<bool>,
-    /// What happens to an instance whose code does not match its history. Defaults to `hold` from cluster version 6.
+    /// What happens to an instance whose code does not match its history. Defaults to `hold`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "POLICY", value_parser = args::choice::<OnNondeterminism>(&["hold", "fail"]))]
     pub on_nondeterminism: Option<OnNondeterminism>,
 }
 
 /// Placement constraints of a task hub. A domain is a path such as `/region/zone` and includes its
 /// subdomains.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct HubPlacement {
-    /// Place replicas only in these domains. Empty means anywhere.
+    /// Place replicas only in these fault domains, such as `/eu`. By default, anywhere.
+    #[arg(long = "required-domain", value_name = "PATH")]
     pub required_domains: Vec<String>,
     /// Never place replicas in these domains.
+    #[arg(long = "invalid-domain", value_name = "PATH")]
     pub invalid_domains: Vec<String>,
     /// Preferred domain for leaders, within the owner site.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "PATH")]
     pub preferred_leader_domain: Option<String>,
 }
 
 /// Changes the replication of a task hub. Omitted fields are unchanged.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct HubReplication {
-    /// The failure level to survive.
+    /// The largest failure that the hub must tolerate.
+    #[arg(long, value_parser = args::choice::<HubSurvive>(&["host", "zone", "region"]))]
     pub survive: Option<HubSurvive>,
     /// Target number of replicas per partition.
     #[serde(default, deserialize_with = "whole_number")]
     #[schema(minimum = 1, maximum = 9)]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
     pub replicas: Option<u32>,
-    /// Minimum number of replicas, at most `replicas`. If omitted, it is lowered as far as necessary.
+    /// Minimum number of replicas, at most the target. Below it, the hub's health is an error. If omitted, it is
+    /// lowered as far as necessary.
     #[serde(default, deserialize_with = "whole_number")]
     #[schema(minimum = 1, maximum = 9)]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
     pub replicas_min: Option<u32>,
 }
 
 /// Options for changing placement or replication.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
@@ -305,15 +386,17 @@ pub struct PlacementQuery {
     /// Apply the change even if a domain has no node, fault tolerance drops, or a replica has no destination.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub force: bool,
     /// Check the request without changing anything.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub dry_run: bool,
 }
 
 /// Options for deleting a task hub.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
@@ -321,11 +404,14 @@ pub struct DeleteHubQuery {
     /// Permanently remove a hub that is already deleted.
     #[serde(default, rename = "final")]
     #[param(required = false)]
+    #[arg(skip)]
     pub permanent: bool,
     /// The hub's name, repeated. Required with `final=true`.
+    #[arg(skip)]
     pub confirm: Option<String>,
     /// Delete the hub even if its last writes cannot be uploaded to its backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[param(required = false)]
+    #[arg(long)]
     pub allow_incomplete_backup: bool,
 }

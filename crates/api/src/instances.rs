@@ -2,46 +2,133 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::RewindPlan;
-use crate::client::operations;
+use crate::args;
 use crate::json::{present, wire_names};
 use crate::keyword::keywords;
+use crate::operation::operations;
+use crate::{EventWithStart, OpenActivities, RaisedOrStarted, RewindPlan, Scan};
 
 operations! {
+    tag = "instances";
+
     /// Starts an instance.
-    fn start_instance(hub: &str) -> StartedInstance = POST "/api/v1/hubs/{hub}/instances", body: NewInstance;
+    ///
+    /// Retries with the same idempotency key get the same ID and response.
+    StartInstance = POST "/api/v1/hubs/{hub}/instances" {
+        fn start_instance(hub: String) -> StartedInstance, body: NewInstance;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey, Header::WhenUnreachable],
+        statuses: &[(201, "")],
+    }
+
     /// Lists instances.
-    fn list_instances(hub: &str) -> InstanceList = GET "/api/v1/hubs/{hub}/instances", query: InstanceQuery;
+    ///
+    /// Each request scans a bounded number of instances, so a page can be short or empty although `next` is set.
+    ListInstances = GET "/api/v1/hubs/{hub}/instances" {
+        fn list_instances(hub: String) -> InstanceList, query: InstanceQuery repeating tag;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Returns an instance with its input, output and custom status.
-    fn show_instance(hub: &str, id: &str) -> Instance = GET "/api/v1/hubs/{hub}/instances/{id}";
+    ///
+    /// For an ID that does not survive in a path, such as `..`, every instance route accepts `-` in its place and the
+    /// ID in the query: `/instances/-?id=..`.
+    ShowInstance = GET "/api/v1/hubs/{hub}/instances/{id}" {
+        fn show_instance(hub: String, id: String) -> Instance;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Waits for an instance to finish.
-    fn wait_for_instance(hub: &str, id: &str) -> Instance =
-        GET "/api/v1/hubs/{hub}/instances/{id}/wait", query: WaitQuery;
+    ///
+    /// On timeout, returns 202 with its current state.
+    WaitForInstance = GET "/api/v1/hubs/{hub}/instances/{id}/wait" {
+        fn wait_for_instance(hub: String, id: String) -> Instance, query: WaitQuery;
+        need: Need::Hub(Action::Read),
+        statuses: &[(200, ""), (202, "Not finished yet; repeat the request")],
+    }
+
     /// Returns a page of an instance's history.
-    fn show_history(hub: &str, id: &str) -> History =
-        GET "/api/v1/hubs/{hub}/instances/{id}/history", query: PageQuery;
+    ShowHistory = GET "/api/v1/hubs/{hub}/instances/{id}/history" {
+        fn show_history(hub: String, id: String) -> History, query: PageQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
+    /// Returns a page of an instance's history, as workers receive it.
+    ///
+    /// `outlast instance check-code` replays these events.
+    ShowEncodedHistory = GET "/api/v1/hubs/{hub}/instances/{id}/history/encoded" {
+        fn show_encoded_history(hub: String, id: String) -> EncodedHistory, query: PageQuery;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Raises an external event.
-    fn raise_event(hub: &str, id: &str, name: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/instances/{id}/events/{name}", payload: RawValue;
+    ///
+    /// It is buffered until the orchestration awaits it. A failed instance keeps it for a rewind.
+    RaiseEvent = POST "/api/v1/hubs/{hub}/instances/{id}/events/{name}" {
+        fn raise_event(hub: String, id: String, name: String) -> Done, payload: RawValue;
+        need: Need::Hub(Action::Write),
+        input: Input::OptionalPayload("The event's data: any JSON"),
+        headers: &[Header::IdempotencyKey, Header::WhenUnreachable],
+    }
+
+    /// Raises an external event, and first starts the instance if it does not exist.
+    ///
+    /// Both happen or neither does. An instance that has completed or was terminated is refused, unless `start.replace`
+    /// lists its status.
+    RaiseOrStart = POST "/api/v1/hubs/{hub}/instances/{id}/events/{name}/or-start" {
+        fn raise_or_start(hub: String, id: String, name: String) -> RaisedOrStarted, body: EventWithStart;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Suspends an instance.
-    fn suspend_instance(hub: &str, id: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/instances/{id}/suspend", body: Reason;
+    SuspendInstance = POST "/api/v1/hubs/{hub}/instances/{id}/suspend" {
+        fn suspend_instance(hub: String, id: String) -> Done, body: Reason;
+        need: Need::Hub(Action::Write),
+        input: Input::OptionalObject,
+        headers: &[Header::IdempotencyKey, Header::WhenUnreachable],
+    }
+
     /// Resumes a suspended or stuck instance, or retries a held one now.
-    fn resume_instance(hub: &str, id: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/instances/{id}/resume", body: Reason;
+    ResumeInstance = POST "/api/v1/hubs/{hub}/instances/{id}/resume" {
+        fn resume_instance(hub: String, id: String) -> Done, body: Reason;
+        need: Need::Hub(Action::Write),
+        input: Input::OptionalObject,
+        headers: &[Header::IdempotencyKey, Header::WhenUnreachable],
+    }
+
     /// Restarts a finished instance with the same ID, name, version, input and tags.
-    fn restart_instance(hub: &str, id: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/instances/{id}/restart", query: RestartQuery;
+    ///
+    /// One that has continued as new is refused without `latest_input`.
+    RestartInstance = POST "/api/v1/hubs/{hub}/instances/{id}/restart" {
+        fn restart_instance(hub: String, id: String) -> Done, query: RestartQuery;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Terminates an instance and, by default, its sub-orchestrations.
-    fn terminate_instance(hub: &str, id: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/instances/{id}/terminate", body: Termination;
+    TerminateInstance = POST "/api/v1/hubs/{hub}/instances/{id}/terminate" {
+        fn terminate_instance(hub: String, id: String) -> Done, body: Termination;
+        need: Need::Hub(Action::Write),
+        ends_instances: true,
+        input: Input::OptionalObject,
+        headers: &[Header::IdempotencyKey, Header::WhenUnreachable],
+    }
+
     /// Purges a finished instance and its history.
-    fn purge_instance(hub: &str, id: &str) -> Purged =
-        DELETE "/api/v1/hubs/{hub}/instances/{id}", query: PurgeQuery;
+    PurgeInstance = DELETE "/api/v1/hubs/{hub}/instances/{id}" {
+        fn purge_instance(hub: String, id: String) -> Purged, query: PurgeQuery;
+        need: Need::Hub(Action::Purge),
+        headers: &[Header::WhenUnreachable],
+    }
 }
 
 /// The runtime status of an instance.
@@ -87,7 +174,7 @@ impl Status {
 }
 
 /// Request to start an instance.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct NewInstance {
     /// Orchestration name, at most 1,024 bytes.
@@ -101,24 +188,30 @@ pub struct NewInstance {
         max_length = 100,
         pattern = "^([^@\\x00-\\x1f\\x7f-\\x9f][^\\x00-\\x1f\\x7f-\\x9f]*|@[^@\\x00-\\x1f\\x7f-\\x9f]*)$"
     )]
+    #[arg(long)]
     pub id: Option<String>,
     /// Orchestration version, at most 1,024 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$")]
+    #[arg(long)]
     pub version: Option<String>,
     /// Input: any JSON value.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>)]
+    #[arg(skip)]
     pub input: Option<Box<RawValue>>,
     /// Tags, returned unchanged.
     #[serde(default)]
+    #[arg(skip)]
     pub tags: BTreeMap<String, String>,
-    /// Scheduled start time (RFC 3339). Defaults to now.
+    /// Start no earlier than this time, such as 2027-01-05T09:00Z or "in 2h". Defaults to now.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime)]
+    #[arg(long = "at", value_name = "TIME")]
     pub start_at: Option<String>,
     /// Replace an existing instance with this ID if it has one of these statuses.
     #[serde(default)]
+    #[arg(long, value_name = "STATUS", value_delimiter = ',')]
     pub replace: Vec<Status>,
 }
 
@@ -134,11 +227,12 @@ pub struct StartedInstance {
 }
 
 /// A human-readable reason for an operation.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct Reason {
-    /// Recorded in the instance's history, or on the paused schedule.
+    /// The reason to record.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long)]
     pub reason: Option<String>,
 }
 
@@ -237,6 +331,9 @@ pub struct Instance {
     /// Size of the next turn. Set with `history_bytes`, if the instance is open and its workers cannot stream history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub work_item: Option<WorkItemSize>,
+    /// The activities whose results it awaits. Absent in lists, after its end, and if its leader did not respond.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub activities: Option<OpenActivities>,
     /// Staleness of the data, if it was read from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<AsOf>,
@@ -334,6 +431,9 @@ pub struct InstanceList {
     /// Pass as `cursor` to get the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Set if the request had `where`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scan: Option<Scan>,
 }
 
 /// A page of an instance's history.
@@ -351,6 +451,30 @@ pub struct History {
     /// Pass as `cursor` to get the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+/// A page of an instance's history in the Durable Task protocol's encoding.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct EncodedHistory {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Execution ID. If it differs from the previous page's, the history has been replaced: start again.
+    pub execution: String,
+    /// Events, oldest first.
+    pub events: Vec<EncodedEvent>,
+    /// Pass as `cursor` to get the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// One event of an encoded history.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct EncodedEvent {
+    /// The protobuf message `HistoryEvent`, in base64.
+    pub event: String,
+    /// Whether it is only for display, and not sent to workers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hidden: bool,
 }
 
 /// One event of an instance's history.
@@ -405,6 +529,9 @@ pub struct HistoryEvent {
     /// Site where the activity ran, if it was not the owner site.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
+    /// For the kind `Request`: the credential or user that sent it. `name` says what it did, such as `raise approval`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caller: Option<String>,
 }
 
 /// The staleness of a response that was read from a local replica.
@@ -428,56 +555,85 @@ pub struct AsOf {
 }
 
 /// Filters and pages a list of instances. All filters must match, and text is case-sensitive.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
+// An empty flag is refused, because an unset shell variable would select everything.
+#[group(id = "filter", multiple = true)]
 pub struct InstanceQuery {
     /// Comma-separated statuses. `stuck` selects instances that no worker can run, and `held` those whose code
     /// does not match their history.
     #[param(example = "running,failed", pattern = "^([a-z]+(,[a-z]+)*)?$")]
+    #[arg(skip)]
     pub status: Option<String>,
-    /// Instance ID prefix.
+    /// Only IDs with this prefix.
+    #[arg(long, value_parser = args::not_empty())]
     pub prefix: Option<String>,
-    /// Text anywhere in the instance ID.
+    /// Only IDs that contain this text.
+    #[arg(long, value_name = "TEXT", value_parser = args::not_empty())]
     pub id_contains: Option<String>,
-    /// Exact orchestration name.
+    /// Only this orchestration, by its exact name.
+    #[arg(long, value_parser = args::not_empty())]
     pub name: Option<String>,
     /// Exact orchestration version. Empty selects instances without a version.
+    #[arg(long, value_parser = args::not_empty(), help = "Only this orchestration version")]
     pub version: Option<String>,
-    /// `key=value`, or `key` for any value. Repeat the parameter to require several tags.
+    /// Only instances with this tag: `key=value`, or `key` for any value. With several, all must match.
     #[serde(default)]
     #[param(required = false, max_items = 64)]
+    #[arg(long, value_parser = args::not_empty())]
     pub tag: Vec<String>,
-    /// Text anywhere in the custom status.
+    /// Only instances for which this CEL expression is true, such as `input.eur > 500 && tags.country == "DE"`.
+    #[serde(rename = "where")]
+    #[param(max_length = 2048, example = "input.eur > 500")]
+    #[arg(long = "where", value_name = "EXPRESSION", value_parser = args::not_empty())]
+    pub expression: Option<String>,
+    /// Only instances whose custom status contains this text.
+    #[arg(long, value_name = "TEXT", value_parser = args::not_empty())]
     pub custom_status: Option<String>,
-    /// Created at or after this time (RFC 3339).
+    /// Only instances created at or after this time, such as 2027-01-05 or "10m ago".
     #[param(format = DateTime)]
+    #[arg(long, value_name = "TIME")]
     pub created_from: Option<String>,
-    /// Created before this time (RFC 3339).
+    /// Only instances created before this time, such as 2027-01-05 or "10m ago".
     #[param(format = DateTime)]
+    #[arg(long, value_name = "TIME")]
     pub created_before: Option<String>,
-    /// Last changed or finished at or after this time (RFC 3339).
+    /// Only instances last changed or finished at or after this time, such as 2027-01-05 or "10m ago".
     #[param(format = DateTime)]
+    #[arg(long, value_name = "TIME")]
     pub updated_from: Option<String>,
-    /// Last changed or finished before this time (RFC 3339).
+    /// Only instances last changed or finished before this time, such as 2027-01-05 or "10m ago".
     #[param(format = DateTime)]
+    #[arg(long, value_name = "TIME")]
     pub updated_before: Option<String>,
     /// Only instances that are not sub-orchestrations.
+    #[arg(long, action = clap::ArgAction::SetTrue)]
     pub roots: Option<bool>,
     /// Only failed, held or stuck instances with this cause: an `id` from the list of causes.
     #[param(pattern = "^[0-9a-f]{16}$")]
+    #[arg(
+        long,
+        value_name = "ID",
+        value_parser = args::not_empty(),
+        help = "Only failed, held or stuck instances with this cause, from `outlast instance list --by-cause`",
+    )]
     pub cause: Option<String>,
     /// Order of a list. Defaults to `id`.
     #[param(inline)]
+    #[arg(skip)]
     pub sort: Option<InstanceSort>,
     /// Include inputs, outputs and custom statuses.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(skip)]
     pub values: bool,
     /// Page size, from 1 to 1000. Defaults to 100.
     #[param(minimum = 1, maximum = 1000)]
+    #[arg(skip)]
     pub limit: Option<usize>,
     /// The `next` value of the previous page, requested with the same filters.
+    #[arg(skip)]
     pub cursor: Option<String>,
 }
 
@@ -494,7 +650,7 @@ pub enum InstanceSort {
 
 keywords!(InstanceSort { Id: "id", Newest: "newest" });
 
-/// Options for waiting on an instance.
+/// Options for waiting on an instance or an entity call.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -517,21 +673,23 @@ pub struct PageQuery {
 }
 
 /// Options for purging an instance.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct PurgeQuery {
     /// Also purge sub-orchestrations.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub recursive: bool,
 }
 
 /// Options for restarting an instance.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct RestartQuery {
     /// Restart an instance that has continued as new, with the input of its last execution.
+    #[arg(long, action = clap::ArgAction::SetTrue)]
     pub latest_input: Option<bool>,
 }

@@ -1,29 +1,82 @@
 //! App leases: which site and app own a task hub.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::AsOf;
-use crate::client::operations;
+use crate::args;
 use crate::json::{lenient, lenient_list, required_whole_number, whole_number};
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "lease";
+
     /// Returns a task hub's app lease.
-    fn show_lease(hub: &str) -> HubLease = GET "/api/v1/hubs/{hub}/lease";
+    ShowLease = GET "/api/v1/hubs/{hub}/lease" {
+        fn show_lease(hub: String) -> HubLease;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
+    /// Says what a failover would do, and why a failover or failback is not happening.
+    ShowLeaseOutlook = GET "/api/v1/hubs/{hub}/lease/outlook" {
+        fn show_lease_outlook(hub: String) -> LeaseOutlook;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Lists the receipts of lease changes.
-    fn list_lease_changes(hub: &str) -> LeaseReceiptList = GET "/api/v1/hubs/{hub}/lease/changes";
+    ListLeaseChanges = GET "/api/v1/hubs/{hub}/lease/changes" {
+        fn list_lease_changes(hub: String) -> LeaseReceiptList;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Moves the lease to another site or app.
-    fn move_lease(hub: &str) -> LeaseMoved = POST "/api/v1/hubs/{hub}/lease/move", body: NewLeaseMove;
+    ///
+    /// Waits for completion, or returns 202 if the move is still in progress.
+    MoveLease = POST "/api/v1/hubs/{hub}/lease/move" {
+        fn move_lease(hub: String) -> LeaseMoved,
+            body: NewLeaseMove, dry_run: |it| it.body.mode == MoveMode::DryRun;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::PerRequest,
+        input: Input::ObjectOrEmpty,
+        statuses: &[(200, ""), (202, "")],
+        wait: Duration::from_secs(60),
+    }
+
     /// Aborts the move in progress.
-    fn abort_lease_move(hub: &str) -> HubLease = DELETE "/api/v1/hubs/{hub}/lease/move";
+    ///
+    /// The lease returns to its owner.
+    AbortLeaseMove = DELETE "/api/v1/hubs/{hub}/lease/move" {
+        fn abort_lease_move(hub: String) -> HubLease;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::Always(AdminOp::MoveLease),
+        id: Some("giveUpLeaseMove"),
+    }
+
     /// Changes the lease policy.
-    fn set_lease_policy(hub: &str) -> HubLease =
-        POST "/api/v1/hubs/{hub}/lease/policy", body: NewLeasePolicy;
+    ///
+    /// Omitted fields are unchanged.
+    SetLeasePolicy = POST "/api/v1/hubs/{hub}/lease/policy" {
+        fn set_lease_policy(hub: String) -> HubLease, body: NewLeasePolicy, dry_run: |it| it.body.dry_run;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::IfChanged(AdminOp::SetLeasePolicy),
+    }
+
     /// Approves a pending failback.
-    fn approve_failback(hub: &str) -> HubLease = POST "/api/v1/hubs/{hub}/lease/approve";
+    ///
+    /// It starts once all other conditions hold.
+    ApproveFailback = POST "/api/v1/hubs/{hub}/lease/approve" {
+        fn approve_failback(hub: String) -> HubLease;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::Always(AdminOp::ApproveFailback),
+        id: Some("approveLeaseReturn"),
+    }
 }
 
 /// The app lease of a task hub. Workers of the owner site and app receive the hub's work.
@@ -97,6 +150,23 @@ pub struct HubLease {
     /// Whether a forced move keeps the hub at its site until a worker has connected there.
     #[serde(default)]
     pub awaits_worker: bool,
+    /// Set by a client that has also read the lease's outlook.
+    #[serde(skip)]
+    pub outlook: Option<LeaseOutlook>,
+}
+
+/// What an app lease does next.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct LeaseOutlook {
+    /// Version of the response format.
+    pub schema: u32,
+    /// What the hub does while its owner site is down or has no workers; otherwise, what it would do after the loss of
+    /// that site. Absent in a cluster with one site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failover: Option<crate::HubPrediction>,
+    /// What keeps the hub from its preferred site. Absent if it is there or on its way, or has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failback: Option<String>,
 }
 
 /// A proposed failback that meets every condition except approval.
@@ -142,7 +212,7 @@ pub enum HubOwnership {
     /// Only workers of the owner site and app.
     #[default]
     OneSite,
-    /// Workers of every site and app, without isolation.
+    /// Workers of the owner app at every site that is not drained (active-active).
     EverySite,
 }
 
@@ -299,31 +369,46 @@ pub struct MovePreflight {
     pub pause_ms: Option<u64>,
 }
 
+/// The bounds of [`NewLeaseMove::seconds_max`].
+pub const LEASE_MOVE_SECONDS: RangeInclusive<u32> = 1..=3_600;
+
 /// Request to move a lease.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct NewLeaseMove {
     /// Target site. Defaults to an eligible site with `release`, the current site with `app`, and otherwise
     /// the responding node's site.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub to: Option<String>,
     /// Target app, as named by worker credentials. Empty means any app; absent means unchanged.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64, pattern = "^[A-Za-z0-9._-]*$")]
+    #[arg(skip)]
     pub app: Option<String>,
     /// Move the lease away from its owner to any eligible site.
+    #[arg(skip)]
     pub release: bool,
     /// Reject the request, in every mode, unless this site is the owner.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub from: Option<String>,
     /// The requester. Ignored for authenticated callers.
     #[schema(max_length = 256)]
+    #[arg(skip)]
     pub by: String,
     /// Seconds after which an incomplete move is rolled back. Defaults to 30.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 3600)]
+    #[arg(
+        long = "timeout",
+        value_name = "DURATION",
+        value_parser = args::duration::seconds_within(LEASE_MOVE_SECONDS),
+        help = "Abort the handover if it takes longer than this, from 1s to 1h [default: 30s]",
+    )]
     pub seconds_max: Option<u32>,
     /// How to treat blockers.
+    #[command(flatten)]
     pub mode: MoveMode,
 }
 
@@ -342,6 +427,35 @@ pub enum MoveMode {
 
 keywords!(MoveMode { Checked: "checked", Forced: "forced", DryRun: "dry_run" });
 
+/// A mode is given as one of two flags.
+impl Args for MoveMode {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        let flag = |id, long| clap::Arg::new(id).long(long).action(clap::ArgAction::SetTrue);
+        let dry_run = "Check for blockers without changing anything. Exits with 8 if there are any";
+        command
+            .arg(flag("dry_run", "dry-run").help(dry_run))
+            .arg(flag("force", "force").conflicts_with("dry_run").help("Proceed despite blockers"))
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl clap::FromArgMatches for MoveMode {
+    fn from_arg_matches(given: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        Ok(match (given.get_flag("dry_run"), given.get_flag("force")) {
+            (true, _) => Self::DryRun,
+            (false, true) => Self::Forced,
+            (false, false) => Self::Checked,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, given: &clap::ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(given).map(|mode| *self = mode)
+    }
+}
+
 /// Changes a lease policy. Omitted fields are unchanged.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -359,8 +473,8 @@ pub struct NewLeasePolicy {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_paused_for: Option<String>,
     /// Time after which an unresponsive owner site counts as down, from `1s` to `10m`. `0` uses the nodes'
-    /// setting. Also accepted as `failover_timeout`.
-    #[serde(rename = "silence_max", alias = "failover_timeout", skip_serializing_if = "Option::is_none")]
+    /// setting.
+    #[serde(rename = "silence_max", skip_serializing_if = "Option::is_none")]
     pub failure_timeout: Option<String>,
     /// Placement by activity name: `owner`, `prefer-owner`, `every-site` or `site=NAME`. `*` matches all
     /// other names. Omitted names are unchanged.
@@ -371,8 +485,8 @@ pub struct NewLeasePolicy {
     /// Revoke that permission from these workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoke: Option<HubWorkerGrant>,
-    /// Automatic failback policy. Also accepted as `failback`.
-    #[serde(alias = "failback", skip_serializing_if = "Option::is_none")]
+    /// Automatic failback policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub fail_back: Option<HubFailBack>,
     /// Prevent this site from owning the hub until it is resumed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -401,25 +515,47 @@ pub struct HubWorkerGrant {
 
 /// Automatic failback policy. The hub returns to its preferred site once that site is stable, its replicas
 /// have caught up, its workers handle all work, and any probe and approver agree.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct HubFailBack {
     /// Seconds the site must have been continuously up.
     #[serde(deserialize_with = "required_whole_number")]
     #[schema(minimum = 0, maximum = 604_800)]
+    #[arg(
+        long = "after",
+        value_name = "DURATION",
+        value_parser = args::duration::seconds,
+        default_value = "0",
+        hide_default_value = true,
+        help = "Fail back once the preferred site has been up continuously for this long, such as 10m",
+    )]
     pub stable_seconds: u32,
-    /// Maximum failbacks per day. 0 disables failback. Also accepted as `per_day`.
-    #[serde(alias = "per_day", deserialize_with = "required_whole_number")]
+    /// Maximum failbacks per day. 0 disables failback.
+    #[serde(deserialize_with = "required_whole_number")]
     #[schema(minimum = 0, maximum = 24)]
+    #[arg(
+        long = "per-day",
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..=24),
+        help = "Maximum number of failbacks per day",
+    )]
     pub times_a_day: u32,
-    /// Daily window in UTC, such as `22:00-04:00`.
+    /// Fail back only in this daily window in UTC, such as `22:00-04:00`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "FROM-TO")]
     pub window: Option<String>,
     /// URL that must answer a POST with 2xx before failback: `https`, or `http` to the node's own machine.
-    /// Setting a new URL requires the operator role for all task hubs. Also accepted as `probe_url`.
-    #[serde(default, alias = "probe_url", skip_serializing_if = "Option::is_none")]
+    /// Setting a new URL requires the operator role for all task hubs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(
+        long = "probe-url",
+        value_name = "URL",
+        help = "Fail back only if a POST to this URL reports the site as healthy"
+    )]
     pub ask: Option<String>,
-    /// Whether each failback requires approval. Also accepted as `require_approval`.
-    #[serde(default, alias = "require_approval")]
+    /// Whether each failback requires approval.
+    #[serde(default)]
+    #[arg(long = "require-approval", help = "Wait for `outlast lease approve` before failing back")]
     pub approved_first: bool,
 }

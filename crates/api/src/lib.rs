@@ -1,7 +1,8 @@
-//! Types and a typed client for the admin HTTP API under `/api/v1`.
+//! The operations of the admin HTTP API under `/api/v1`, with their types and a typed client.
 //!
-//! Each operation is a function that returns a [`Request`]. The caller sends it over any transport and passes
-//! the response body to [`Request::decode`]. Error responses hold a [`ProblemBody`].
+//! Each resource's module declares its operations once, in `operations!`. A declaration gives an [`Operation`], which
+//! the server and the CLI read, and a function that returns a [`Request`]. The caller sends that over any transport
+//! and passes the response body to [`Request::decode`]. Error responses hold a [`ProblemBody`].
 //!
 //! Times are RFC 3339 in UTC. Orchestration payloads are the stored JSON text, unchanged; a payload that is not
 //! JSON appears as a JSON string. Doc comments on the types are the OpenAPI descriptions.
@@ -14,13 +15,19 @@
 //! - Enums that occur only in responses decode new values as `Unknown`. The other enums are closed.
 
 mod access;
+mod activities;
+pub mod args;
+mod backlog;
 mod backup;
 mod client;
 mod cluster;
 mod collections;
 mod data_loss;
+mod declaration;
 mod drills;
+pub mod duration;
 mod entities;
+mod erasures;
 mod events;
 mod faults;
 mod health;
@@ -32,10 +39,13 @@ mod leases;
 mod limits;
 mod links;
 mod node;
+mod operation;
 mod partitions;
 mod problem;
 mod recoveries;
 mod recovery;
+mod replies;
+mod retention;
 mod rewind;
 mod schedules;
 mod search;
@@ -44,18 +54,24 @@ mod session;
 mod shell;
 mod singletons;
 mod specification;
+mod spreadsheet;
 mod steps;
+mod transfers;
 mod upgrade;
 mod workload;
 
 pub use access::*;
+pub use activities::*;
+pub use backlog::*;
 pub use backup::*;
-pub use client::{Decoder, MaybeQueued, Operation, Request, percent_encode};
+pub use client::{Decoder, MaybeQueued, Request, percent_encode};
 pub use cluster::*;
 pub use collections::*;
 pub use data_loss::*;
+pub use declaration::{Action, Declaration, Header, Input, Need, ParameterKind, Policy};
 pub use drills::*;
 pub use entities::*;
+pub use erasures::*;
 pub use events::*;
 pub use faults::*;
 pub use health::*;
@@ -67,10 +83,13 @@ pub use leases::*;
 pub use limits::*;
 pub use links::*;
 pub use node::*;
+pub use operation::{Operation, PathValue, Repeated, Schemas};
 pub use partitions::*;
 pub use problem::*;
 pub use recoveries::*;
 pub use recovery::*;
+pub use replies::*;
+pub use retention::*;
 pub use rewind::*;
 pub use schedules::*;
 pub use search::*;
@@ -79,7 +98,9 @@ pub use session::*;
 pub use shell::shell_word;
 pub use singletons::*;
 pub use specification::*;
+pub use spreadsheet::csv_line;
 pub use steps::*;
+pub use transfers::*;
 pub use upgrade::*;
 pub use workload::*;
 
@@ -90,39 +111,3 @@ pub const UNKNOWN_TIME: &str = "1970-01-01T00:00:00Z";
 /// The `scope` of link, replay and recovery receipts.
 pub const DISK_ASSUMPTION: &str =
     "This receipt assumes that no node ran on an older copy or snapshot of its disk.";
-
-/// Describes every client operation, so that a test can compare them with the server's routes.
-pub fn operations() -> Vec<Operation> {
-    [
-        access::operations(),
-        backup::operations(),
-        cluster::operations(),
-        collections::operations(),
-        drills::operations(),
-        entities::operations(),
-        events::operations(),
-        faults::operations(),
-        health::operations(),
-        hubs::operations(),
-        instances::operations(),
-        leases::operations(),
-        limits::operations(),
-        links::operations(),
-        node::operations(),
-        partitions::operations(),
-        recoveries::operations(),
-        data_loss::operations(),
-        recovery::operations(),
-        schedules::operations(),
-        rewind::operations(),
-        search::operations(),
-        services::operations(),
-        session::operations(),
-        singletons::operations(),
-        specification::operations(),
-        steps::operations(),
-        upgrade::operations(),
-        workload::operations(),
-    ]
-    .concat()
-}

@@ -1,81 +1,156 @@
 //! Links: a warm standby of a task hub in another cluster, with switchover and failover.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::args;
+use crate::operation::operations;
 use crate::{BackupProgress, Warning};
 
 operations! {
+    tag = "links";
+
     /// Lists the links that this cluster is part of.
-    fn list_links() -> LinkList = GET "/api/v1/links";
-    /// Returns a task hub's link.
-    fn show_link(hub: &str) -> HubLink = GET "/api/v1/hubs/{hub}/link";
+    ListLinks = GET "/api/v1/links" {
+        fn list_links() -> LinkList;
+        need: Need::Node(Action::Read),
+        wait: STORE_WAIT,
+    }
+
+    /// Returns a task hub's link, with the standby's lag.
+    ShowLink = GET "/api/v1/hubs/{hub}/link" {
+        fn show_link(hub: String) -> HubLink;
+        need: Need::Hub(Action::Read),
+        wait: STORE_WAIT,
+    }
+
     /// Makes this cluster the standby of a task hub in another cluster.
-    fn create_link(hub: &str) -> HubLink = PUT "/api/v1/hubs/{hub}/link", body: CreateLinkRequest;
-    /// Ends a link. The owner keeps the task hub.
-    fn delete_link(hub: &str) -> () = DELETE "/api/v1/hubs/{hub}/link", query: DeleteLinkQuery;
+    CreateLink = PUT "/api/v1/hubs/{hub}/link" {
+        fn create_link(hub: String) -> HubLink, body: CreateLinkRequest;
+        need: Need::Node(Action::Recover),
+        policy: Policy::IfChanged(AdminOp::CreateLink),
+        wait: STORE_WAIT,
+    }
+
+    /// Ends a link.
+    ///
+    /// The owner keeps the task hub, and the standby discards its copy. Each cluster removes the link shortly afterwards.
+    DeleteLink = DELETE "/api/v1/hubs/{hub}/link" {
+        fn delete_link(hub: String) -> (), query: DeleteLinkQuery;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+        statuses: &[(204, "")],
+        wait: STORE_WAIT,
+    }
+
     /// Asks the owner to hand a task hub to this cluster without loss.
-    fn switch_over(hub: &str) -> HubLink = POST "/api/v1/hubs/{hub}/link/switchover", body: SwitchoverRequest;
+    ///
+    /// Poll the link while its state is `switching_over` or `promoting`. Its role then tells whether ownership has moved.
+    SwitchOver = POST "/api/v1/hubs/{hub}/link/switchover" {
+        fn switch_over(hub: String) -> HubLink, body: SwitchoverRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::Always(AdminOp::SwitchOverLink),
+        wait: STORE_WAIT,
+    }
+
     /// Returns what a failover to this cluster would lose now.
-    fn plan_failover(hub: &str) -> FailoverPlan = GET "/api/v1/hubs/{hub}/link/failover", query: FailoverQuery;
+    PlanFailover = GET "/api/v1/hubs/{hub}/link/failover" {
+        fn plan_failover(hub: String) -> FailoverPlan, query: FailoverQuery;
+        need: Need::Hub(Action::Read),
+        wait: STORE_WAIT,
+    }
+
     /// Takes a task hub over without its owner.
-    fn fail_over(hub: &str) -> HubLink = POST "/api/v1/hubs/{hub}/link/failover", body: FailoverRequest;
+    ///
+    /// It continues without the caller. Poll the link while its state is `failing_over` or `promoting`.
+    FailOver = POST "/api/v1/hubs/{hub}/link/failover" {
+        fn fail_over(hub: String) -> HubLink, body: FailoverRequest;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::FailOverLink),
+        wait: STORE_WAIT,
+    }
+
     /// Returns the receipt of a switchover or failover, with the lost requests.
-    fn show_link_receipt(hub: &str, number: u64) -> LinkReceipt = GET "/api/v1/hubs/{hub}/link/receipts/{number}";
+    ShowLinkReceipt = GET "/api/v1/hubs/{hub}/link/receipts/{number}" {
+        fn show_link_receipt(hub: String, number: u64) -> LinkReceipt;
+        need: Need::Hub(Action::Read),
+        wait: STORE_WAIT,
+    }
+
     /// Attests that the old owner has reported a failover's loss from its latest disks.
-    fn attest_link_receipt(hub: &str, number: u64) -> LinkReceipt = POST "/api/v1/hubs/{hub}/link/receipts/{number}/attest";
+    ///
+    /// This completes a receipt of release 0.2.0 or earlier that lacks only that evidence.
+    AttestLinkReceipt = POST "/api/v1/hubs/{hub}/link/receipts/{number}/attest" {
+        fn attest_link_receipt(hub: String, number: u64) -> LinkReceipt;
+        need: Need::Node(Action::Recover),
+        wait: STORE_WAIT,
+    }
 }
 
 /// Request to become a standby.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct CreateLinkRequest {
     /// The location to which the owner backs the hub up.
+    #[arg(long, value_name = "URL")]
     pub from: String,
     /// Archive ID, for a location that holds several hubs of this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ID")]
     pub archive: Option<String>,
 }
 
 /// Parameters for ending a link.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct DeleteLinkQuery {
     /// Leave the link even if the store is unreachable. On the owner, this attests that the standby has not taken over and
     /// will not, or both clusters serve the hub.
+    #[arg(long)]
     pub force: bool,
     /// On the standby, erase its copy even if that may be the last one.
+    #[arg(long)]
     pub discard_copy: bool,
     /// Only give up the pending fence (OL-6038) in the store with this URL, attesting that it is permanently lost. The
     /// hub's current link stays.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "URL", conflicts_with = "discard_copy")]
     pub forget_store: Option<String>,
 }
 
 /// Parameters of a failover plan.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub struct FailoverQuery {
-    /// Take over with the standby's own copy, because the store is lost or unreachable.
+    /// Take over with the standby's own copy, because the store is lost or unreachable. The owner must stay down.
+    #[arg(long)]
     pub without_store: bool,
 }
 
 /// Options of a switchover.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct SwitchoverRequest {
     /// Abort if ownership has not moved after this many seconds. The default is 30.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 3600)]
+    #[arg(
+        long = "abort-after",
+        value_name = "DURATION",
+        value_parser = args::duration::seconds_within(1..=3_600),
+        help = "Abort if ownership has not moved after this long [default: 30s]",
+    )]
     pub timeout_seconds: Option<u32>,
     /// Proceed although nodes of the owner are unreachable. Writes that are queued on them are lost.
+    #[arg(long)]
     pub ignore_unreachable: bool,
     /// Check the standby, and change nothing.
+    #[arg(long)]
     pub dry_run: bool,
 }
 

@@ -3,22 +3,61 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::client::operations;
+use crate::operation::operations;
 use crate::{Hub, HubLink};
 
 operations! {
+    tag = "node";
+
     /// Returns the status of the responding node.
-    fn status() -> NodeStatus = GET "/api/v1/status";
-    /// Returns the time of the responding node.
-    fn show_clock() -> NodeClock = GET "/api/v1/clock";
-    /// Confirms that the responding node's clock is right.
-    fn confirm_clock() -> () = POST "/api/v1/clock/confirm";
+    ShowStatus = GET "/api/v1/status" {
+        fn status() -> NodeStatus;
+        need: Need::Node(Action::Monitor),
+        id: Some("status"),
+    }
+
+    /// Shows this node's time.
+    ///
+    /// Unlike a machine's clock, it does not follow a jump that nobody has confirmed.
+    ShowClock = GET "/api/v1/clock" {
+        fn show_clock() -> NodeClock;
+        need: Need::Authenticated,
+    }
+
+    /// Confirms that this node's clock is right.
+    ///
+    /// Log time advances to it at once and never returns: timers fire, and retention deletes what is due. The request is
+    /// refused if the seed nodes contradict the clock.
+    ConfirmClock = POST "/api/v1/clock/confirm" {
+        fn confirm_clock() -> ();
+        need: Need::Node(Action::Repair),
+        policy: Policy::Always(AdminOp::ConfirmClock),
+        statuses: &[(204, "Confirmed")],
+    }
+
     /// Lists this node's pending and recent queued writes.
-    fn list_queued() -> QueuedWriteList = GET "/api/v1/queued";
+    ///
+    /// Only task hubs the caller may read are included.
+    ListQueued = GET "/api/v1/queued" {
+        fn list_queued() -> QueuedWriteList;
+        need: Need::Somewhere(Action::Read),
+    }
+
     /// Resends a queued write whose outcome is unknown.
-    fn send_queued(number: u64) -> QueuedWrite = POST "/api/v1/queued/{number}/send";
+    ///
+    /// Check first that it was not applied.
+    SendQueued = POST "/api/v1/queued/{number}/send" {
+        fn send_queued(number: u64) -> QueuedWrite;
+        need: Need::Somewhere(Action::Repair),
+        policy: Policy::Always(AdminOp::SendQueued),
+    }
+
     /// Drops a queued write.
-    fn drop_queued(number: u64) -> QueuedWrite = DELETE "/api/v1/queued/{number}";
+    DropQueued = DELETE "/api/v1/queued/{number}" {
+        fn drop_queued(number: u64) -> QueuedWrite;
+        need: Need::Somewhere(Action::Repair),
+        policy: Policy::Always(AdminOp::DropQueued),
+    }
 }
 
 /// The time of a node.

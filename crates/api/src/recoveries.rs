@@ -1,42 +1,89 @@
 //! Recoveries from permanent quorum loss: plan, start, receipt and parked messages.
 
+use std::time::Duration;
+
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::DataLossRisk;
-use crate::client::operations;
 use crate::keyword::keywords;
+use crate::operation::operations;
+
+/// Planning waits for every node and for the backup store.
+const PLANNING_WAIT: Duration = Duration::from_secs(30);
 
 operations! {
+    tag = "cluster";
+
     /// Plans the recovery of partitions that have lost their quorum.
-    fn plan_recovery(hub: &str) -> RecoveryPlan = POST "/api/v1/hubs/{hub}/recovery-plans", body: RecoverRequest;
+    ///
+    /// It changes nothing.
+    PlanRecovery = POST "/api/v1/hubs/{hub}/recovery-plans" {
+        fn plan_recovery(hub: String) -> RecoveryPlan, body: RecoverRequest, dry_run: |_| true;
+        need: Need::Node(Action::Recover),
+        wait: PLANNING_WAIT,
+    }
+
     /// Starts a recovery that was planned with the same request.
-    fn start_recovery(hub: &str) -> Recovery = POST "/api/v1/hubs/{hub}/recoveries", body: RecoverRequest;
+    ///
+    /// It cannot be undone, and continues without the caller. Repeating the request returns the same recovery.
+    StartRecovery = POST "/api/v1/hubs/{hub}/recoveries" {
+        fn start_recovery(hub: String) -> Recovery, body: RecoverRequest;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::RecoverPartitions),
+        wait: PLANNING_WAIT,
+    }
+
     /// Lists running recoveries and the receipts of recent ones.
-    fn list_recoveries() -> RecoveryList = GET "/api/v1/recoveries";
+    ListRecoveries = GET "/api/v1/recoveries" {
+        fn list_recoveries() -> RecoveryList;
+        need: Need::Node(Action::Read),
+    }
+
     /// Returns a running recovery or its receipt.
-    fn show_recovery_receipt(number: u32) -> Recovery = GET "/api/v1/recoveries/{number}";
+    ShowRecoveryReceipt = GET "/api/v1/recoveries/{number}" {
+        fn show_recovery_receipt(number: u32) -> Recovery;
+        need: Need::Node(Action::Read),
+    }
+
     /// Lists the messages that recoveries have parked.
-    fn list_parked_messages(hub: &str) -> ParkedMessageList = GET "/api/v1/hubs/{hub}/parked-messages";
+    ListParkedMessages = GET "/api/v1/hubs/{hub}/parked-messages" {
+        fn list_parked_messages(hub: String) -> ParkedMessageList;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Resends or drops parked messages.
-    fn resolve_parked_messages(hub: &str) -> ParkedMessageList =
-        POST "/api/v1/hubs/{hub}/parked-messages/resolve", body: ResolveParkedRequest;
+    ResolveParkedMessages = POST "/api/v1/hubs/{hub}/parked-messages/resolve" {
+        fn resolve_parked_messages(hub: String) -> ParkedMessageList,
+            body: ResolveParkedRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Hub(Action::Recover),
+        policy: Policy::PerRequest,
+    }
 }
 
 /// Request to plan or start a recovery.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct RecoverRequest {
-    /// Every partition of the hub that has no quorum.
+    /// Every partition of the hub that has no quorum, as `outlast recovery status` lists them.
+    #[arg(value_name = "PARTITION", required = true, value_delimiter = ',')]
     pub partitions: Vec<u32>,
     /// Unreachable nodes that you attest can never run again. They are removed from the cluster.
     #[serde(default)]
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub dead: Vec<String>,
     /// Accept writes before the partitions have the hub's minimum number of replicas.
     #[serde(default)]
+    #[arg(long)]
     pub accept_single_copy: bool,
     /// Hash of the reviewed plan. Required to start a recovery.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(
+        long,
+        value_name = "HASH",
+        help = "Proceed only if the plan still has this hash, which --dry-run prints"
+    )]
     pub plan: Option<String>,
 }
 

@@ -1,20 +1,39 @@
 //! Diagnosis of quorum loss, and troubleshooting of replicas. None of these operations needs a quorum.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
 use crate::json::wire_names;
+use crate::operation::operations;
 
 operations! {
+    tag = "cluster";
+
     /// Lists the partitions without a quorum, running recoveries and pending data-loss decisions.
-    fn show_recovery() -> RecoveryStatus = GET "/api/v1/recovery";
+    ///
+    /// Any node responds within two seconds, even without quorum.
+    ShowRecovery = GET "/api/v1/recovery" {
+        fn show_recovery() -> RecoveryStatus;
+        need: Need::Node(Action::Read),
+        id: Some("showRecoveryStatus"),
+    }
+
     /// Returns the Raft state of every replica of a partition.
-    fn dump_partition(hub: &str, partition: u32) -> PartitionDiagnosis =
-        GET "/api/v1/hubs/{hub}/partitions/{partition}/dump";
+    DumpPartition = GET "/api/v1/hubs/{hub}/partitions/{partition}/dump" {
+        fn dump_partition(hub: String, partition: u32) -> PartitionDiagnosis;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Closes a replica and opens it again from its disk.
-    fn restart_replica(hub: &str, partition: u32) -> PartitionDiagnosis =
-        POST "/api/v1/hubs/{hub}/partitions/{partition}/restart", query: RestartReplicaQuery;
+    ///
+    /// No acknowledged write is lost. If it leads, an election follows and work in flight is redelivered.
+    RestartReplica = POST "/api/v1/hubs/{hub}/partitions/{partition}/restart" {
+        fn restart_replica(hub: String, partition: u32) -> PartitionDiagnosis,
+            query: RestartReplicaQuery, dry_run: |it| it.query.dry_run;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::Always(AdminOp::RestartReplica),
+    }
 }
 
 /// Quorum loss and recovery, as the responding node sees them.
@@ -43,7 +62,7 @@ pub struct RecoveryStatus {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryState {
-    /// Every partition has a leader.
+    /// Every partition has a leader, and no task hub is frozen.
     Ok,
     /// A partition has no leader, but quorum loss is not declared. This is normal during elections and startup.
     NoLeader,
@@ -53,6 +72,12 @@ pub enum RecoveryState {
     Recovering,
     /// A recovered partition is frozen until an operator or a handler decides about possible data loss.
     DecisionPending,
+    /// Every partition has a leader, but a task hub is frozen.
+    Frozen,
+    /// The node does not run, and has its data. Only the CLI reports this.
+    NodeStopped,
+    /// The node does not run, and has no data. Only the CLI reports this.
+    DataLost,
     /// The node has never read the catalog, or the state is newer than this client.
     #[default]
     #[serde(other)]
@@ -65,6 +90,9 @@ wire_names!(RecoveryState {
     QuorumLost: "quorum_lost",
     Recovering: "recovering",
     DecisionPending: "decision_pending",
+    Frozen: "frozen",
+    NodeStopped: "node_stopped",
+    DataLost: "data_lost",
     Unknown: "unknown"
 });
 
@@ -202,14 +230,16 @@ pub struct NextStep {
 }
 
 /// Selects the replica to restart.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct RestartReplicaQuery {
     /// ID or name of the replica's node. By default, the responding node.
+    #[arg(long = "node", value_name = "NODE")]
     pub on: Option<String>,
     /// Check the request without changing anything.
     #[serde(default)]
     #[param(required = false)]
+    #[arg(long)]
     pub dry_run: bool,
 }

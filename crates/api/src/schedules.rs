@@ -2,37 +2,82 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
 use crate::json::{present, wire_names};
 use crate::keyword::keywords;
+use crate::operation::operations;
 use crate::{AsOf, Reason};
 
 operations! {
+    tag = "schedules";
+
     /// Lists schedules.
-    fn list_schedules(hub: &str) -> ScheduleList = GET "/api/v1/hubs/{hub}/schedules", query: ScheduleQuery;
+    ListSchedules = GET "/api/v1/hubs/{hub}/schedules" {
+        fn list_schedules(hub: String) -> ScheduleList, query: ScheduleQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Returns a schedule.
-    fn show_schedule(hub: &str, name: &str) -> Schedule = GET "/api/v1/hubs/{hub}/schedules/{name}";
+    ShowSchedule = GET "/api/v1/hubs/{hub}/schedules/{name}" {
+        fn show_schedule(hub: String, name: String) -> Schedule;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
     /// Creates a schedule.
-    fn create_schedule(hub: &str, name: &str) -> Schedule =
-        POST "/api/v1/hubs/{hub}/schedules/{name}", body: NewSchedule;
+    CreateSchedule = POST "/api/v1/hubs/{hub}/schedules/{name}" {
+        fn create_schedule(hub: String, name: String) -> Schedule, body: NewSchedule;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+        statuses: &[(201, "")],
+    }
+
     /// Replaces a schedule's definition.
-    fn update_schedule(hub: &str, name: &str) -> Schedule =
-        PUT "/api/v1/hubs/{hub}/schedules/{name}", query: UpdateScheduleQuery, body: NewSchedule;
+    ///
+    /// Its progress is kept.
+    UpdateSchedule = PUT "/api/v1/hubs/{hub}/schedules/{name}" {
+        fn update_schedule(hub: String, name: String) -> Schedule,
+            query: UpdateScheduleQuery, body: NewSchedule;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Deletes a schedule.
-    fn delete_schedule(hub: &str, name: &str) -> () = DELETE "/api/v1/hubs/{hub}/schedules/{name}";
+    ///
+    /// Instances that it started keep running.
+    DeleteSchedule = DELETE "/api/v1/hubs/{hub}/schedules/{name}" {
+        fn delete_schedule(hub: String, name: String) -> ();
+        need: Need::Hub(Action::Write),
+        statuses: &[(204, "Deleted")],
+    }
+
     /// Pauses a schedule.
-    fn pause_schedule(hub: &str, name: &str) -> Schedule =
-        POST "/api/v1/hubs/{hub}/schedules/{name}/pause", body: Reason;
+    PauseSchedule = POST "/api/v1/hubs/{hub}/schedules/{name}/pause" {
+        fn pause_schedule(hub: String, name: String) -> Schedule, body: Reason;
+        need: Need::Hub(Action::Write),
+        input: Input::OptionalObject,
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Resumes a paused schedule from the current time.
-    fn resume_schedule(hub: &str, name: &str) -> Schedule =
-        POST "/api/v1/hubs/{hub}/schedules/{name}/resume";
+    ResumeSchedule = POST "/api/v1/hubs/{hub}/schedules/{name}/resume" {
+        fn resume_schedule(hub: String, name: String) -> Schedule;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Starts an extra run of a schedule now.
-    fn trigger_schedule(hub: &str, name: &str) -> Triggered =
-        POST "/api/v1/hubs/{hub}/schedules/{name}/trigger";
+    TriggerSchedule = POST "/api/v1/hubs/{hub}/schedules/{name}/trigger" {
+        fn trigger_schedule(hub: String, name: String) -> Triggered;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+        statuses: &[(202, "")],
+    }
 }
 
 /// The definition of a schedule. Exactly one of `cron` and `every` is required.
@@ -235,13 +280,15 @@ pub struct UpdateScheduleQuery {
 }
 
 /// Selects a page of schedules. Generated clients depend on the field order, which differs from `PageQuery`.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ScheduleQuery {
     /// The `next` value of the previous page.
+    #[arg(long)]
     pub cursor: Option<String>,
     /// Page size, from 1 to 1000. Defaults to 100.
     #[param(minimum = 1, maximum = 1000)]
+    #[arg(long, help = "Maximum number of schedules [default: 100; all with -o ids or -o jsonl]")]
     pub limit: Option<usize>,
 }

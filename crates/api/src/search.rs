@@ -7,18 +7,76 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::client::operations;
 use crate::keyword::keywords;
+use crate::operation::operations;
 use crate::{AsOf, InstanceQuery, Status};
 
 operations! {
-    /// Counts matching instances. Ignores `limit` and `values`.
-    fn count_instances(hub: &str) -> InstanceCount = GET "/api/v1/hubs/{hub}/instance-count", query: InstanceQuery;
-    /// Groups the matching failed, held and stuck instances by cause.
-    fn list_causes(hub: &str) -> CauseList = GET "/api/v1/hubs/{hub}/instance-causes", query: InstanceQuery;
-    /// Previews an action on the matching instances, or applies it to previewed ones.
-    fn act_on_instances(hub: &str) -> BulkResult =
-        POST "/api/v1/hubs/{hub}/instance-actions", query: InstanceQuery, body: BulkRequest;
+    tag = "instances";
+
+    /// Counts the instances that match a filter.
+    ///
+    /// While `next` is set, repeat the request with it and add up the counts. `limit` and `values` are ignored.
+    CountInstances = GET "/api/v1/hubs/{hub}/instance-count" {
+        fn count_instances(hub: String) -> InstanceCount, query: InstanceQuery repeating tag;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
+    /// Groups the failed, held and stuck instances that match a filter by cause.
+    ///
+    /// While `next` is set, repeat the request with it and add up the counts by `id`. `limit`, `sort` and `values` are
+    /// ignored.
+    ListCauses = GET "/api/v1/hubs/{hub}/instance-causes" {
+        fn list_causes(hub: String) -> CauseList, query: InstanceQuery repeating tag;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
+
+    /// Applies an action to the instances that match a filter.
+    ///
+    /// Preview it with `dry_run`. To apply it, pass the preview's `created_before` and `instances`. Without `instances`, a
+    /// request handles up to `limit` matches, and refuses those that have changed since `created_before`. While `next` is
+    /// set, repeat the request with it and add up the results. The filter's times must be fixed, not relative.
+    ActOnInstances = POST "/api/v1/hubs/{hub}/instance-actions" {
+        fn act_on_instances(hub: String) -> BulkResult,
+            query: InstanceQuery repeating tag, body: BulkRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Hub(Action::Write),
+        policy: Policy::PerRequest,
+        ends_instances: true,
+    }
+}
+
+/// What a `where` expression was evaluated for. Those that other conditions or an index have excluded do not count.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Scan {
+    /// Instances or entities that were examined.
+    pub examined: u64,
+    /// Those for which the expression has no result, for example because a field is missing. They do not match.
+    pub unevaluated: u64,
+    /// The ID of one of those, and the cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_error: Option<String>,
+}
+
+impl Scan {
+    /// Adds the scan of the next request to a total.
+    pub fn add(total: &mut Option<Self>, next: Option<Self>) {
+        let Some(next) = next else { return };
+        let total = total.get_or_insert_default();
+        total.examined += next.examined;
+        total.unevaluated += next.unevaluated;
+        total.first_error = total.first_error.take().or(next.first_error);
+    }
+
+    /// A sentence about those that were not evaluated, if there are any.
+    pub fn warning(&self) -> Option<String> {
+        let Self { examined, unevaluated, first_error } = self;
+        Some(format!(
+            "the expression has no result for {unevaluated} of {examined} examined, so they do not match; for example {}",
+            first_error.as_ref()?
+        ))
+    }
 }
 
 /// The number of matches in the part of a hub that one request searched.
@@ -34,6 +92,9 @@ pub struct InstanceCount {
     /// Pass as `cursor` to count the rest. Absent when the count is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Set if the request had `where`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scan: Option<Scan>,
 }
 
 /// The causes in the part of a hub that one request searched.
@@ -49,11 +110,15 @@ pub struct CauseList {
     /// Pass as `cursor` to search the rest. Absent when the counts are complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Set if the request had `where`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scan: Option<Scan>,
 }
 
 impl CauseList {
     /// Adds the response to the next request.
     pub fn merge(&mut self, page: Self) {
+        Scan::add(&mut self.scan, page.scan);
         self.causes.extend(page.causes);
         self.causes.sort_by(|a, b| (&a.id, &b.last_at).cmp(&(&b.id, &a.last_at)));
         self.causes.dedup_by(|other, kept| {
@@ -219,6 +284,9 @@ pub struct BulkResult {
     /// Pass as `cursor`, with the same filters and options, to continue. Absent at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Set if the request had `where`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scan: Option<Scan>,
 }
 
 /// Why a bulk action failed for one instance.

@@ -2,97 +2,175 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::args;
 use crate::json::{whole_number, wire_names};
+use crate::operation::operations;
 use crate::{HealthState, Warning};
 
 operations! {
+    tag = "services";
+
     /// Lists hosted services, including deleted ones.
-    fn list_services() -> ServiceList = GET "/api/v1/services";
+    ///
+    /// Without a catalog quorum, the node lists the services that it last read.
+    ListServices = GET "/api/v1/services" {
+        fn list_services() -> ServiceList;
+        need: Need::Node(Action::Read),
+    }
+
     /// Creates a service.
-    fn create_service() -> Service = POST "/api/v1/services", body: NewService;
+    ///
+    /// Its instances start in the background.
+    CreateService = POST "/api/v1/services" {
+        fn create_service() -> Service, body: NewService;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::Always(AdminOp::CreateService),
+        statuses: &[(201, "")],
+    }
+
     /// Returns a service and its instances.
-    fn show_service(service: &str) -> Service = GET "/api/v1/services/{service}";
+    ShowService = GET "/api/v1/services/{service}" {
+        fn show_service(service: String) -> Service;
+        need: Need::Node(Action::Read),
+    }
+
     /// Stops and deletes a service.
-    fn delete_service(service: &str) -> Service = DELETE "/api/v1/services/{service}", query: DeleteServiceQuery;
+    ///
+    /// It can be undeleted unless `purge` is set.
+    DeleteService = DELETE "/api/v1/services/{service}" {
+        fn delete_service(service: String) -> Service, query: DeleteServiceQuery;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::PerRequest,
+    }
+
     /// Starts a deleted service again.
-    fn undelete_service(service: &str) -> Service = POST "/api/v1/services/{service}/undelete";
+    UndeleteService = POST "/api/v1/services/{service}/undelete" {
+        fn undelete_service(service: String) -> Service;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::Always(AdminOp::UndeleteService),
+    }
+
     /// Changes the instance count or the eligible nodes.
-    fn scale_service(service: &str) -> Service = POST "/api/v1/services/{service}/scale", body: ServiceScale;
+    ScaleService = POST "/api/v1/services/{service}/scale" {
+        fn scale_service(service: String) -> Service, body: ServiceScale;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::Always(AdminOp::UpdateService),
+    }
+
     /// Restarts the instance on one node.
-    fn restart_service(service: &str) -> () = POST "/api/v1/services/{service}/restart", query: RestartServiceQuery;
+    ///
+    /// It needs no catalog quorum.
+    RestartService = POST "/api/v1/services/{service}/restart" {
+        fn restart_service(service: String) -> (), query: RestartServiceQuery;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::Always(AdminOp::RestartService),
+        statuses: &[(204, "The restart has begun")],
+    }
+
     /// Returns the recent output of a service's instances.
-    fn service_logs(service: &str) -> ServiceLogs = GET "/api/v1/services/{service}/logs", query: ServiceLogQuery;
+    ShowServiceLogs = GET "/api/v1/services/{service}/logs" {
+        fn service_logs(service: String) -> ServiceLogs, query: ServiceLogQuery;
+        need: Need::Node(Action::Deploy),
+        id: Some("serviceLogs"),
+    }
+
     /// Returns the ready instances and their addresses.
-    fn resolve_service(service: &str) -> ServiceEndpoints = GET "/api/v1/services/{service}/endpoints";
+    ///
+    /// A credential for the service's task hub is enough, so services of one hub can find each other.
+    ResolveService = GET "/api/v1/services/{service}/endpoints" {
+        fn resolve_service(service: String) -> ServiceEndpoints;
+        need: Need::Somewhere(Action::Read),
+    }
 }
 
 /// What a service runs. Omitted fields keep their value, or have their default in a new service.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct ServiceDefinition {
     /// The program and its arguments. No shell interprets them.
+    #[arg(last = true, value_name = "COMMAND")]
     pub command: Option<Vec<String>>,
     /// Environment variables to set. Their values are never returned.
+    #[arg(skip)]
     pub env: BTreeMap<String, String>,
     /// Environment variables that each node reads from a file, as paths within its `hosting.secrets_dir`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[arg(skip)]
     pub secrets: BTreeMap<String, String>,
     /// Environment variables to remove, including secret ones.
+    #[arg(long, value_name = "NAME")]
     pub unset_env: Vec<String>,
     /// The task hub that the instances get a credential for. The default is `default`.
+    #[arg(skip)]
     pub hub: Option<String>,
-    /// The app of that credential. The default is the service's name.
+    /// The app that the service's workers belong to. The default is the service's name.
+    #[arg(long)]
     pub app: Option<String>,
-    /// Working directory on the nodes.
+    /// Working directory on the nodes. The default is the artifact's directory.
+    #[arg(long, value_name = "DIR")]
     pub working_dir: Option<String>,
-    /// The value of `OUTLAST_SERVICE_PORT`. With 0, the default, each node picks a free port.
+    /// The port that the process listens on, passed in `OUTLAST_SERVICE_PORT`. With 0, the default, each node picks a
+    /// free one.
     #[serde(deserialize_with = "whole_number")]
     #[schema(maximum = 65_535)]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(..=65_535))]
     pub port: Option<u32>,
-    /// `none`, `tcp`, `http:/PATH` or `exec:PROGRAM`.
+    /// Readiness and liveness check: `none`, which is the default, `tcp`, `http:/PATH` or `exec:PROGRAM`.
+    #[arg(long)]
     pub probe: Option<String>,
-    /// URL or absolute path of a program or tar archive that each node installs. Empty removes it.
+    /// Program or tar archive that each node installs: a URL, or an absolute path within its
+    /// `hosting.artifact_sources`. Empty removes it.
+    #[arg(long, value_name = "URL", value_parser = args::url_or_path)]
     pub artifact: Option<String>,
     /// SHA-256 of the artifact, in hex.
+    #[arg(long, value_name = "HEX")]
     pub sha256: Option<String>,
     /// Deadline for the first successful probe. The default is `60s`.
+    #[arg(long, value_name = "DURATION")]
     pub start_timeout: Option<String>,
     /// Time between SIGTERM and SIGKILL. The default is `10s`.
+    #[arg(long, value_name = "DURATION")]
     pub stop_timeout: Option<String>,
     /// Memory limit and reservation of each instance, such as `512MiB`. The default is `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "SIZE")]
     pub memory: Option<String>,
 }
 
 /// Request to create a service.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct NewService {
-    /// Unique in the cluster. The name of a deleted service can be reused.
+    /// Service name, unique in the cluster. That of a deleted service can be reused.
     #[schema(min_length = 1, max_length = 48, pattern = "^[A-Za-z][A-Za-z0-9_-]*$")]
     pub name: String,
     /// Number of instances, at most one per node, or -1 for every eligible node. Not 0.
     #[schema(minimum = -1, maximum = 1000)]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true, requires = "command")]
     pub instances: i32,
     /// Labels that a node must have to be eligible.
     #[serde(default)]
+    #[arg(skip)]
     pub labels: BTreeMap<String, String>,
     /// What the instances run.
+    #[command(flatten)]
     pub run: ServiceDefinition,
 }
 
 /// Where a service runs. Omitted fields are unchanged.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct ServiceScale {
     /// Number of instances, or -1 for every eligible node.
     #[schema(minimum = -1, maximum = 1000)]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub instances: Option<i32>,
     /// Replaces the labels that a node must have.
+    #[arg(skip)]
     pub labels: Option<BTreeMap<String, String>>,
 }
 
@@ -115,12 +193,13 @@ pub struct ServiceSpec {
 }
 
 /// Options for deleting a service.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct DeleteServiceQuery {
     /// Also remove its versions, so that it cannot be undeleted.
     #[serde(default)]
+    #[arg(long)]
     pub purge: bool,
 }
 
@@ -134,16 +213,19 @@ pub struct RestartServiceQuery {
 }
 
 /// Selects output lines.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ServiceLogQuery {
     /// Only this node, by ID or name.
+    #[arg(long)]
     pub node: Option<String>,
-    /// The last lines per node. The default is 100.
+    /// The number of last lines per node. The default is 100.
     #[param(maximum = 65_535)]
+    #[arg(long, value_name = "LINES")]
     pub tail: Option<u16>,
     /// The `next` of an earlier response, to get only newer lines.
+    #[arg(skip)]
     pub cursor: Option<String>,
 }
 

@@ -4,13 +4,27 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Credential;
-use crate::client::operations;
+use crate::operation::operations;
 
 operations! {
+    tag = "access";
+
     /// Returns the caller's credential and task hubs.
-    fn show_session() -> Session = GET "/api/v1/session";
+    ///
+    /// Any node responds, even without quorum.
+    ShowSession = GET "/api/v1/session" {
+        fn show_session() -> Session;
+        need: Need::Authenticated,
+    }
+
     /// Resolves the letter case of a task hub name.
-    fn resolve_hub_name() -> HubName = GET "/api/v1/session/hub", query: HubNameQuery;
+    ///
+    /// The name is returned unchanged if a hub has exactly that name, if no hub or several match, if the caller has no
+    /// role on the match, or if the catalog is unavailable.
+    ResolveHubName = GET "/api/v1/session/hub" {
+        fn resolve_hub_name() -> HubName, query: HubNameQuery;
+        need: Need::Authenticated,
+    }
 }
 
 /// The caller, as the responding node knows it.

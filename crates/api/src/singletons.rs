@@ -1,20 +1,37 @@
 //! Singletons: named, expiring locks with fencing tokens.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::args;
 use crate::json::required_whole_number;
+use crate::operation::operations;
 
 operations! {
+    tag = "singletons";
+
     /// Returns the holder of a singleton.
-    fn show_singleton(hub: &str, id: &str) -> Singleton = GET "/api/v1/hubs/{hub}/singletons/{id}";
+    ShowSingleton = GET "/api/v1/hubs/{hub}/singletons/{id}" {
+        fn show_singleton(hub: String, id: String) -> Singleton;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Acquires or renews a singleton.
-    fn hold_singleton(hub: &str, id: &str) -> Singleton =
-        POST "/api/v1/hubs/{hub}/singletons/{id}", body: NewHolder;
+    ///
+    /// Renew it well before it expires.
+    HoldSingleton = POST "/api/v1/hubs/{hub}/singletons/{id}" {
+        fn hold_singleton(hub: String, id: String) -> Singleton, body: NewHolder;
+        need: Need::Hub(Action::Write),
+        headers: &[Header::IdempotencyKey],
+    }
+
     /// Releases a singleton before it expires.
-    fn release_singleton(hub: &str, id: &str) -> () =
-        DELETE "/api/v1/hubs/{hub}/singletons/{id}", query: ReleaseSingletonQuery;
+    ReleaseSingleton = DELETE "/api/v1/hubs/{hub}/singletons/{id}" {
+        fn release_singleton(hub: String, id: String) -> (), query: ReleaseSingletonQuery;
+        need: Need::Hub(Action::Write),
+        statuses: &[(204, "The named holder no longer holds the singleton")],
+    }
 }
 
 /// The current holder of a singleton.
@@ -39,24 +56,33 @@ pub struct Singleton {
 }
 
 /// Request to acquire or renew a singleton.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct NewHolder {
     /// A name unique to the calling process.
     #[schema(min_length = 1, max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
+    #[arg(long, value_name = "NAME")]
     pub holder: String,
     /// Seconds from now until expiry.
     #[serde(deserialize_with = "required_whole_number")]
     #[schema(minimum = 1, maximum = 86_400)]
+    #[arg(
+        long = "for",
+        value_name = "DURATION",
+        default_value = "30s",
+        value_parser = args::duration::seconds,
+        help = "Lease duration from now",
+    )]
     pub seconds: u32,
 }
 
 /// Identifies the holder that releases a singleton.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ReleaseSingletonQuery {
     /// Name of the holder.
     #[param(min_length = 1, max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
+    #[arg(long, value_name = "NAME")]
     pub holder: String,
 }

@@ -2,22 +2,38 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::client::operations;
 use crate::json::whole_number;
 use crate::keyword::keywords;
+use crate::operation::operations;
 use crate::{
     BackupSpec, HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant,
     IdReusePolicy, NodeCapacity, OnNondeterminism, ServiceSpec,
 };
 
 operations! {
+    tag = "cluster";
+
     /// Plans the changes needed to reach a specification.
-    fn apply_specification() -> ChangePlan = POST "/api/v1/cluster/apply", body: ApplyRequest;
+    ///
+    /// Given a plan ID, applies exactly that plan or nothing.
+    ApplySpecification = POST "/api/v1/cluster/apply" {
+        fn apply_specification() -> ChangePlan, body: ApplyRequest, dry_run: |it| it.body.plan.is_none();
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::ApplyPlan),
+    }
+
     /// Breaks the change lock in an emergency.
-    fn break_lock() -> LockBroken = POST "/api/v1/cluster/break-lock", body: BreakLockRequest;
+    ///
+    /// Status shows a warning until a plan locks or unlocks the cluster.
+    BreakLock = POST "/api/v1/cluster/break-lock" {
+        fn break_lock() -> LockBroken, body: BreakLockRequest;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::BreakLock),
+    }
 }
 
 /// The desired state of the cluster. Anything omitted is unchanged.
@@ -26,8 +42,8 @@ operations! {
 pub struct Specification {
     /// Whether task hubs and nodes can be changed only by applying a plan.
     pub locked: Option<bool>,
-    /// Whether the most dangerous operations require two-person approval. Also accepted as `two_person_approval`.
-    #[serde(rename = "second_person", alias = "two_person_approval")]
+    /// Whether the most dangerous operations require two-person approval.
+    #[serde(rename = "second_person")]
     pub two_person_approval: Option<bool>,
     /// Task hubs by name.
     pub hubs: BTreeMap<String, HubSpec>,
@@ -50,7 +66,7 @@ pub struct Specification {
 pub struct HubSpec {
     /// Soft-delete the hub.
     pub deleted: bool,
-    /// Number of partitions, fixed at creation.
+    /// Number of partitions. Only a resize changes it.
     #[serde(default, deserialize_with = "whole_number")]
     #[schema(minimum = 1, maximum = 1024)]
     pub partitions: Option<u32>,
@@ -70,8 +86,6 @@ pub struct HubSpec {
     #[schema(minimum = 1, maximum = 9)]
     pub replicas_min: Option<u32>,
     /// Create the hub even if all nodes share one fault domain, or one domain of the level to survive.
-    /// Also accepted as `accept_one_domain`.
-    #[serde(alias = "accept_one_domain")]
     pub one_domain_is_fine: bool,
     /// The only app whose workers receive work, or empty for any app. After creation, only a handover changes it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,6 +93,12 @@ pub struct HubSpec {
     /// Largest work item for workers whose own limit is unknown, from `1MiB` to `256MiB`. Empty removes the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_work_item: Option<String>,
+    /// The tag whose values share the workers equally. Empty turns that off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fair_by_tag: Option<String>,
+    /// The tag whose value is the priority, from 1 (first) to 5. Empty turns that off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority_by_tag: Option<String>,
     /// Limits by activity name. Omitted activities are unchanged.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub activities: BTreeMap<String, ActivitySpec>,
@@ -100,6 +120,13 @@ pub struct HubSpec {
     /// What happens to an instance whose code does not match its history. A new hub defaults to `hold`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_nondeterminism: Option<OnNondeterminism>,
+    /// How long finished instances are retained: hours or days, `forever`, or `inherit` to use the node setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
+    /// Webhook subscriptions by name. Each is replaced as a whole, an empty one is removed, and omitted ones are
+    /// unchanged.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub subscriptions: BTreeMap<String, crate::SubscriptionSpec>,
 }
 
 /// Replaces all limits of an activity.
@@ -114,6 +141,12 @@ pub struct ActivitySpec {
     pub rate: Option<String>,
     /// Timeout of one delivery, such as `5m`. At most 7 days.
     pub timeout: Option<String>,
+    /// Longest time without a heartbeat, such as `30s`. At most 7 days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heartbeat_timeout: Option<String>,
+    /// Start it only once the step that scheduled it is restorable from the hub's backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub after_backup: bool,
 }
 
 /// The desired recovery policy. Omitted fields are unchanged.
@@ -142,16 +175,15 @@ pub struct LeaseSpec {
     /// Placement by activity name: `owner`, `prefer-owner`, `every-site` or `site=NAME`. `*` matches all
     /// other names.
     pub activities: BTreeMap<String, String>,
-    /// Automatic failback policy. Also accepted as `failback`.
-    #[serde(alias = "failback")]
+    /// Automatic failback policy.
     pub fail_back: Option<HubFailBack>,
     /// Replaces the list of sites that cannot own the hub.
     pub drained: Option<Vec<String>>,
     /// Pause automatic failover until this time (RFC 3339, at most 30 days ahead). Empty ends the pause.
     pub failover_paused_until: Option<String>,
     /// Time after which an unresponsive owner site counts as down, from `1s` to `10m`. `0` uses the nodes'
-    /// setting. Also accepted as `failover_timeout`.
-    #[serde(rename = "silence_max", alias = "failover_timeout", alias = "failure_timeout")]
+    /// setting.
+    #[serde(rename = "silence_max")]
     pub failure_timeout: Option<String>,
     /// Replaces the list of workers allowed to run activities outside the owner site.
     pub grants: Option<Vec<HubWorkerGrant>>,
@@ -237,12 +269,13 @@ pub struct PlannedChange {
 }
 
 /// Request to break the change lock.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Emergency)]
 pub struct BreakLockRequest {
-    /// Recorded in the audit log.
+    /// The reason, which the audit log records.
     #[schema(min_length = 1, max_length = 1000)]
+    #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }
 

@@ -1,43 +1,60 @@
 //! The steps of an instance: its history, with each call joined to its retries and its result.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::args;
 use crate::json::wire_names;
 use crate::keyword::keywords;
+use crate::operation::operations;
 use crate::{AsOf, Failure};
 
 operations! {
-    /// Returns a page of an instance's steps.
-    fn list_steps(hub: &str, id: &str) -> StepList = GET "/api/v1/hubs/{hub}/instances/{id}/steps", query: StepQuery;
+    tag = "instances";
+
+    /// Returns a page of an instance's steps, each with its input, output, attempts and duration.
+    ///
+    /// Ten or more overlapping steps with the same name are one row, with a summary in `fan_out`.
+    ListSteps = GET "/api/v1/hubs/{hub}/instances/{id}/steps" {
+        fn list_steps(hub: String, id: String) -> StepList, query: StepQuery;
+        need: Need::Hub(Action::Read),
+        headers: &[Header::AgeMax],
+    }
 }
 
 /// Selects steps.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct StepQuery {
     /// Only the step with this number, with its whole input, output and last failure.
     #[param(minimum = 0, maximum = 1000000000)]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["fan_out", "only"])]
     pub step: Option<u64>,
     /// Only the steps of the fan-out with this number, one per row.
     #[param(minimum = 0, maximum = 1000000000)]
+    #[arg(long, value_name = "NUMBER")]
     pub fan_out: Option<u64>,
-    /// Only such steps, and the fan-outs that have one.
+    /// Only the steps with a failed attempt, or without a result, and the fan-outs that have one.
     #[param(inline)]
+    #[arg(long, value_name = "STATE", value_parser = args::choice::<StepFilter>(&["failed", "open"]))]
     pub only: Option<StepFilter>,
     /// Only steps that had not ended before this time (RFC 3339).
     #[param(format = DateTime)]
+    #[arg(skip)]
     pub from: Option<String>,
     /// Only steps that had started by this time (RFC 3339).
     #[param(format = DateTime)]
+    #[arg(skip)]
     pub to: Option<String>,
     /// Rows to skip.
     #[param(minimum = 0, maximum = 1000000000)]
+    #[arg(skip)]
     pub offset: Option<usize>,
     /// Page size, from 1 to 1000. Defaults to 100.
     #[param(minimum = 1, maximum = 1000)]
+    #[arg(skip)]
     pub limit: Option<usize>,
 }
 

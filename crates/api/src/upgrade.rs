@@ -1,32 +1,87 @@
 //! Rolling upgrades of services and of Outlast, and the hold on the cluster version.
 
+use std::time::Duration;
+
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::ServiceDefinition;
-use crate::client::operations;
+use crate::args;
 use crate::json::{whole_number, wire_names};
 use crate::keyword::keywords;
+use crate::operation::operations;
+
+/// Every node hashes and tries the binary before the server responds.
+const CHECK_WAIT: Duration = Duration::from_secs(90);
 
 operations! {
-    /// Returns the cluster version, the versions that nodes support, and any hold.
-    fn show_upgrade() -> UpgradeStatus = GET "/api/v1/upgrade";
-    /// Keeps the cluster version from rising.
-    fn hold_upgrade() -> UpgradeStatus = POST "/api/v1/upgrade/hold";
-    /// Lets the cluster version rise, which ends rollback.
-    fn finalize_upgrade() -> UpgradeStatus = POST "/api/v1/upgrade/finalize";
-    /// Starts a rolling upgrade of Outlast.
-    fn upgrade_cluster() -> RollingUpgrade = POST "/api/v1/cluster/upgrade", body: ClusterUpgradeRequest;
-    /// Starts a rolling upgrade of a hosted service.
-    fn upgrade_service(service: &str) -> RollingUpgrade = POST "/api/v1/services/{service}/upgrade", body: ServiceUpgradeRequest;
+    tag = "cluster";
+
+    /// Returns the cluster version, whatever keeps it from rising, and recent rolling upgrades.
+    ShowUpgrade = GET "/api/v1/upgrade" {
+        fn show_upgrade() -> UpgradeStatus;
+        need: Need::Node(Action::Read),
+    }
+
+    /// Keeps the cluster version from rising, so that nodes can still be rolled back.
+    HoldUpgrade = POST "/api/v1/upgrade/hold" {
+        fn hold_upgrade() -> UpgradeStatus;
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::HoldUpgrade),
+    }
+
+    /// Lets the cluster version rise once every node supports it, which ends rollback.
+    FinalizeUpgrade = POST "/api/v1/upgrade/finalize" {
+        fn finalize_upgrade() -> UpgradeStatus;
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::FinalizeUpgrade),
+    }
+
+    /// Starts a rolling upgrade of Outlast, one upgrade domain at a time.
+    UpgradeCluster = POST "/api/v1/cluster/upgrade" {
+        fn upgrade_cluster() -> RollingUpgrade, body: ClusterUpgradeRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Node(Action::Administer),
+        policy: Policy::Always(AdminOp::UpgradeCluster),
+        wait: CHECK_WAIT,
+    }
+
+    /// Starts a rolling upgrade of a hosted service, one upgrade domain at a time.
+    UpgradeService = POST "/api/v1/services/{service}/upgrade" {
+        fn upgrade_service(service: String) -> RollingUpgrade,
+            body: ServiceUpgradeRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::Always(AdminOp::UpgradeService),
+        wait: CHECK_WAIT,
+    }
+
     /// Returns one rolling upgrade.
-    fn show_rolling_upgrade(number: u32) -> RollingUpgrade = GET "/api/v1/upgrades/{number}";
-    /// Pauses, resumes, rolls back or aborts the current upgrade.
-    fn control_upgrade() -> RollingUpgrade = POST "/api/v1/upgrade/actions", body: UpgradeActionRequest;
+    ShowRollingUpgrade = GET "/api/v1/upgrades/{number}" {
+        fn show_rolling_upgrade(number: u32) -> RollingUpgrade;
+        need: Need::Node(Action::Read),
+    }
+
+    /// Pauses, resumes, rolls back or aborts an upgrade.
+    ///
+    /// Without an id, that is the one in progress, or the latest if no other could be meant.
+    ControlUpgrade = POST "/api/v1/upgrade/actions" {
+        fn control_upgrade() -> RollingUpgrade, body: UpgradeActionRequest;
+        need: Need::Node(Action::Administer),
+        policy: Policy::PerRequest,
+    }
+
     /// Pauses, resumes, rolls back or aborts the last upgrade of a service.
-    fn control_service_upgrade(service: &str) -> RollingUpgrade = POST "/api/v1/services/{service}/upgrade/actions", body: UpgradeActionRequest;
+    ControlServiceUpgrade = POST "/api/v1/services/{service}/upgrade/actions" {
+        fn control_service_upgrade(service: String) -> RollingUpgrade, body: UpgradeActionRequest;
+        need: Need::Node(Action::Deploy),
+        policy: Policy::PerRequest,
+    }
+
     /// Returns the nodes that an external manager may restart now.
-    fn next_upgrade_step() -> UpgradeStep = GET "/api/v1/upgrade/next", query: UpgradeStepQuery;
+    NextUpgradeStep = GET "/api/v1/upgrade/next" {
+        fn next_upgrade_step() -> UpgradeStep, query: UpgradeStepQuery;
+        need: Need::Node(Action::Read),
+    }
 }
 
 /// The state of an upgrade, as the contacted node sees it.
@@ -49,83 +104,104 @@ pub struct UpgradeStatus {
 }
 
 /// Decides when a rolling upgrade advances and when it fails.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct UpgradePolicy {
     /// How long health must stay good after each upgrade domain. Default `30s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "DURATION")]
     pub observe: Option<String>,
     /// How long a process has to become ready, and how long a blocked upgrade waits before it pauses. Default `5m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "DURATION")]
     pub ready_timeout: Option<String>,
     /// How long health may stay bad. Default `1m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "DURATION")]
     pub unhealthy_timeout: Option<String>,
     /// Failures tolerated beyond twice the rate before the upgrade. Default 0.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(long, value_name = "N")]
     pub max_failed: Option<u32>,
     /// Instances and entities that may become held or stuck. Default 0.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(long, value_name = "N")]
     pub max_stuck: Option<u32>,
     /// Restarts tolerated for each upgraded service instance. Default 1.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
+    #[arg(skip)]
     pub max_restarts: Option<u32>,
     /// Percentage of nodes, of task hubs and of each hub's partitions that may be in error. Default 0.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 100)]
+    #[arg(long, value_name = "PERCENT")]
     pub max_unhealthy_percent: Option<u32>,
     /// Treat health warnings as errors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, action = clap::ArgAction::SetTrue)]
     pub warning_is_error: Option<bool>,
     /// Pause instead of rolling back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, action = clap::ArgAction::SetTrue)]
     pub pause_on_failure: Option<bool>,
     /// Restart nodes although that interrupts partitions with fewer than three voters and services with one instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub allow_downtime: Option<bool>,
     /// Let a service's new version pass without having done any work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub allow_idle: Option<bool>,
 }
 
 /// Starts a rolling upgrade of Outlast.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterUpgradeRequest {
-    /// Path of the new binary on every node, inside `upgrade.binary_dir`. Required unless `external` is set.
+    /// The new binary on every node: a file name or path in `upgrade.binary_dir`. Required unless the upgrade is
+    /// external.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "PATH", required_unless_present = "external")]
     pub binary: Option<String>,
-    /// An external manager, such as systemd or Kubernetes, restarts the nodes.
+    /// Leave the restarts to systemd, Kubernetes or a script, guided by `outlast upgrade next`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, action = clap::ArgAction::SetTrue, conflicts_with = "binary")]
     pub external: Option<bool>,
     /// The SHA-256 hash that the new binary must have.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HASH")]
     pub sha256: Option<String>,
     /// Accept that restarts erase volatile hubs with fewer than three replicas.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "args::is_unset")]
+    #[arg(long, action = clap::ArgAction::SetTrue)]
     pub erase_volatile: Option<bool>,
     /// The health policy.
     #[serde(default)]
+    #[command(flatten)]
     pub policy: UpgradePolicy,
-    /// Check and return the plan without starting it.
+    /// Run the checks and report the plan, without starting it.
     #[serde(default)]
+    #[arg(long)]
     pub dry_run: bool,
 }
 
 /// Starts a rolling upgrade of a hosted service.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceUpgradeRequest {
     /// The changes to the current version.
+    #[command(flatten)]
     pub run: ServiceDefinition,
     /// The health policy.
     #[serde(default)]
+    #[command(flatten)]
     pub policy: UpgradePolicy,
-    /// Check and return the plan without starting it.
+    /// Run the checks and report the plan, without starting it.
     #[serde(default)]
+    #[arg(long)]
     pub dry_run: bool,
 }
 
@@ -255,18 +331,21 @@ pub struct UpgradeNode {
 }
 
 /// Narrows the gate for external managers.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub struct UpgradeStepQuery {
     /// Ask only whether this node may restart. This also works without an upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// With `node`, accept an outage of services with one instance and of partitions with fewer than three voters.
+    /// For that node, accept an outage of services with one instance and of partitions with fewer than three voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, action = clap::ArgAction::SetTrue, requires = "node")]
     pub allow_downtime: Option<bool>,
     /// Accept that restarts erase volatile hubs with fewer than three replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[arg(long, action = clap::ArgAction::SetTrue, requires = "node")]
     pub erase_volatile: Option<bool>,
 }
 

@@ -4,14 +4,23 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::WorkerState;
-use crate::client::operations;
 use crate::keyword::keywords;
+use crate::operation::operations;
 
 operations! {
+    tag = "hubs";
+
     /// Lists the connected workers of a task hub.
-    fn list_workers(hub: &str) -> WorkerList = GET "/api/v1/hubs/{hub}/workers";
+    ListWorkers = GET "/api/v1/hubs/{hub}/workers" {
+        fn list_workers(hub: String) -> WorkerList;
+        need: Need::Hub(Action::Read),
+    }
+
     /// Returns a task hub's starts, failures and backlog over time.
-    fn show_trend(hub: &str) -> Trend = GET "/api/v1/hubs/{hub}/trend", query: TrendQuery;
+    ShowTrend = GET "/api/v1/hubs/{hub}/trend" {
+        fn show_trend(hub: String) -> Trend, query: TrendQuery;
+        need: Need::Hub(Action::Read),
+    }
 }
 
 /// The connected workers of a task hub.

@@ -41,6 +41,12 @@ impl Bucket {
         self.put(&path, snapshot).await
     }
 
+    /// Whether a holder of the location's key has written this snapshot.
+    pub async fn is_authentic(&self, snapshot: &CatalogSnapshot) -> Result<bool, Error> {
+        let stored = self.find_encrypted(&path(&snapshot.cluster, snapshot.audit_number)).await?;
+        Ok(stored.as_ref() == Some(snapshot))
+    }
+
     async fn intact_catalog(&self, path: String) -> Result<Option<CatalogSnapshot>, Error> {
         match self.find(&path).await {
             Err(Error::Corrupt { .. }) => Ok(None),

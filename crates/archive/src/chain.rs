@@ -11,13 +11,12 @@ use engine::partition::maintenance::ArchiveProgress;
 use engine::time::Timestamp;
 use futures_util::future::{try_join, try_join_all};
 
-use crate::download::Download;
+use crate::download::read_pages;
 use crate::frontier::gaps::Gaps;
 use crate::listing::END;
-use crate::objects::{Manifest, Page};
+use crate::objects::Manifest;
 use crate::partition_log::{PartitionLog, Position};
-use crate::stage::Meter;
-use crate::{Archive, Error, Listed, mutants};
+use crate::{Archive, Error, Listed, Meter, mutants};
 
 /// Release 0.1.0 wrote no tallies. A stretch of its segments is read if it has at most this many, and this many bytes.
 const UNTALLIED_MAX: (usize, u64) = (256, 8 << 20);
@@ -345,19 +344,4 @@ async fn list_pages(archive: &Archive, partition: u32, index: u64) -> Result<Vec
             return Ok(listed);
         }
     }
-}
-
-/// Reads the pages of a manifest and checks their hashes.
-pub(crate) async fn read_pages(
-    archive: &Archive,
-    partition: u32,
-    manifest: &Manifest,
-    meter: &Meter,
-) -> Result<(), Error> {
-    meter.expect(manifest.bytes);
-    let mut pages = Download::pages(archive, partition, &manifest.pages);
-    while let Some(page) = pages.next::<Page>().await {
-        meter.advance(page.inspect_err(|error| archive.findings.note(error))?.1);
-    }
-    Ok(())
 }

@@ -11,7 +11,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
 use prost::Message;
 
-use crate::{Archive, Bucket, Error, Store, frame};
+use crate::objects::{Manifest, PAGE_BYTES, Page};
+use crate::{Archive, Bucket, Error, Meter, Store, frame};
 
 /// Objects that are in flight or wait for the consumer.
 const OBJECTS_MAX: usize = 256;
@@ -58,7 +59,7 @@ impl Download {
 
     /// Snapshot pages by name. A manifest has only their total size, so each counts as barely compressed.
     pub(crate) fn pages(archive: &Archive, partition: u32, names: &[String]) -> Self {
-        let bytes = crate::writer::PAGE_BYTES as u64 / 2;
+        let bytes = PAGE_BYTES as u64 / 2;
         Self::new(
             &archive.bucket,
             names.iter().map(|name| (archive.page_path(partition, name), bytes)).collect(),
@@ -101,4 +102,19 @@ impl Download {
             None => Err(Error::Missing(path)),
         }))
     }
+}
+
+/// Reads the pages of a manifest and checks their hashes.
+pub(crate) async fn read_pages(
+    archive: &Archive,
+    partition: u32,
+    manifest: &Manifest,
+    meter: &Meter,
+) -> Result<(), Error> {
+    meter.expect(manifest.bytes);
+    let mut pages = Download::pages(archive, partition, &manifest.pages);
+    while let Some(page) = pages.next::<Page>().await {
+        meter.advance(page.inspect_err(|error| archive.findings.note(error))?.1);
+    }
+    Ok(())
 }

@@ -8,6 +8,14 @@ pub enum Error {
     /// The store is unreachable, slow or full. A retry may succeed.
     #[error("the backup store is unavailable: {0}")]
     Unavailable(String),
+    /// The store lacks what this cluster has written there, so another may be in its place. A retry may succeed.
+    #[error("the backup store is unavailable: {why}. If the store is lost, {remedy}")]
+    WrongStore {
+        /// What it lacks, and what to check.
+        why: String,
+        /// How to continue without it.
+        remedy: String,
+    },
     /// The store rejected the node's credentials.
     #[error("the backup store denied access: {0}")]
     Denied(String),
@@ -79,6 +87,11 @@ impl Error {
         } else {
             None
         }
+    }
+
+    /// Whether the store, or the right one, cannot be reached now.
+    pub fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::WrongStore { .. })
     }
 
     /// Whether the archive itself is damaged, so that only a new snapshot makes the hub restorable again.

@@ -3,9 +3,8 @@
 //! Segments are create-only, so each partition's archived log ends with the entries of one copy. A copy that finds
 //! another's segment freezes. Restore points do not depend on that: see [`frontier`](crate::frontier).
 
-use engine::partition::command::Moment;
 use engine::partition::maintenance::{EntryHeader, Operation};
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use prost::Message;
 
 use crate::listing::Listing;
@@ -51,7 +50,7 @@ impl FoundSegment {
     }
 
     /// The index and time of each command other than a progress record.
-    pub fn commands(&self) -> impl Iterator<Item = (u64, Moment)> {
+    pub fn commands(&self) -> impl Iterator<Item = (u64, StoredTimestamp)> {
         (self.first..).zip(&self.entries).filter_map(|(index, entry)| {
             let header = EntryHeader::decode(&entry.data[..]).ok()?;
             let at = header.at.filter(|_| !matches!(header.operation(), Some(Operation::Progress(_))))?;
@@ -60,7 +59,7 @@ impl FoundSegment {
     }
 }
 
-/// The time of the earliest [fork marker](writer::mark_forked), which cluster versions 5 and 6 write.
+/// The time of the earliest fork marker, which cluster versions 5 and 6 write. Restore points end before it.
 pub async fn mixed_from(archive: &Archive) -> Result<Option<Timestamp>, Error> {
     Ok(archive.times("forks").await?.first().map(|it| it.0))
 }

@@ -52,7 +52,7 @@ pub fn open<M: Message + Default>(path: &str, bytes: &[u8]) -> Result<M, Error> 
         return Err(Error::corrupt(path, "its checksum does not match; it was truncated, altered or moved"));
     }
     let mut rest = &bytes[HASH_BYTES..];
-    if rest.get_u32() > FORMAT || rest.get_u32() > engine::catalog::CLUSTER_VERSION {
+    if rest.get_u32() > FORMAT || rest.get_u32() > engine::cluster_version::CLUSTER_VERSION {
         return Err(Error::Newer(path.to_owned()));
     }
     let length = rest.get_u32() as usize;

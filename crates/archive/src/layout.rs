@@ -5,9 +5,12 @@
 //! catalogs/<cluster>-<audit number>                 CatalogSnapshot
 //! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery or a fork left behind
 //! recoveries/<cluster id>                           ClusterRecovery
+//! audit/<cluster>-<page>                            AuditLogPage, see `identity`
+//! identities/<cluster>-<node>                       NodeIdentity
 //! keys/<number>                                     earlier encryption keys, encrypted with the next
 //! links/*, link-requests/*                          see `link`
 //! histories/<hub>/*                                 see `history`
+//! erasures/<hub>/*                                  see `erasure`
 //! archives/<archive>                                Descriptor
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each
@@ -24,24 +27,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::catalog::HubView;
 use engine::catalog::backup::BACKUP_SINCE;
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::catalog::{HubSubscriptions, HubView};
+use engine::time::{StoredTimestamp, Timestamp};
 use prost::Message;
 
 use crate::findings::Findings;
-use crate::history::Histories;
-use crate::objects::{Claim, Descriptor, Head, RecordCopy, Verification};
+use crate::objects::{Claim, Descriptor, Head, Verification};
 use crate::{Error, Listed, Store, frame};
 
 /// The top-level folders of a backup location.
-pub const FOLDERS: [&str; 11] = [
+pub const FOLDERS: [&str; 14] = [
     "archives",
+    "audit",
     "bootstrap",
     "catalogs",
     "data",
+    "erasures",
     "histories",
+    "identities",
     "keys",
     "link-requests",
     "links",
@@ -100,6 +104,23 @@ impl Bucket {
         self.store.put(path, frame::seal(path, self.cluster_version, &object.encode_to_vec())).await
     }
 
+    /// Like [`Self::find`], but an object that is unencrypted or damaged counts as missing.
+    pub(crate) async fn find_encrypted<M: Message + Default>(&self, path: &str) -> Result<Option<M>, Error> {
+        match self
+            .store
+            .get_encrypted(path)
+            .await
+            .and_then(|it| it.map(|it| frame::open(path, &it)).transpose())
+        {
+            Err(Error::Corrupt { .. }) => Ok(None),
+            found => found,
+        }
+    }
+
+    pub(crate) async fn put_encrypted(&self, path: &str, object: &impl Message) -> Result<(), Error> {
+        self.store.put_encrypted(path, frame::seal(path, self.cluster_version, &object.encode_to_vec())).await
+    }
+
     pub(crate) async fn create(&self, path: &str, object: &impl Message) -> Result<bool, Error> {
         self.store.create(path, frame::seal(path, self.cluster_version, &object.encode_to_vec())).await
     }
@@ -139,24 +160,16 @@ impl Bucket {
         Ok((Archive::new(self.clone(), id.to_owned(), lineage, partitions), descriptor))
     }
 
-    /// Creates or updates a descriptor. An archive keeps its start time, and its hub's name from before a replacement.
-    pub async fn describe(&self, mut descriptor: Descriptor) -> Result<(), Error> {
-        let path = format!("archives/{}", descriptor.archive);
-        let known = match self.find::<Descriptor>(&path).await {
-            Err(Error::Corrupt { .. } | Error::ArchiveTier(_)) => None,
-            known => known?,
-        };
-        if let Some(known) = &known {
-            (descriptor.started, descriptor.hub.name) = (known.started, known.hub.name.clone());
-            descriptor.founding.clone_from(&known.founding);
-        } else {
-            let stored = Histories::load_records(self, &descriptor.hub.name).await?;
-            descriptor.founding = stored.all.iter().find_map(|it| {
-                let record = it.founding(&descriptor.archive)?.clone();
-                Some(Box::new(RecordCopy { history: it.id.clone(), record }))
-            });
+    /// Completes a descriptor's definition, so that a hub can be created from it. This needs the location's key.
+    pub async fn with_subscriptions(&self, mut descriptor: Descriptor) -> Result<Descriptor, Error> {
+        if let Some(field) = descriptor.subscriptions.take() {
+            let path = format!("archives/{}", descriptor.archive);
+            let encoded = self.store.decrypt_field(&path, field).await?;
+            let subscriptions =
+                HubSubscriptions::decode(encoded).map_err(|why| Error::corrupt(&path, why))?;
+            descriptor.hub.limits.get_or_insert_default().subscriptions = Some(subscriptions);
         }
-        if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
+        Ok(descriptor)
     }
 }
 
@@ -245,7 +258,7 @@ impl Archive {
                 Some(Timestamp::new(seconds.parse().ok()?, nanos.parse().ok()?))
             });
             let time = match named {
-                None => match self.bucket.find::<Moment>(&path).await {
+                None => match self.bucket.find::<StoredTimestamp>(&path).await {
                     // A foreign file.
                     Err(Error::Corrupt { .. }) => None,
                     found => found?.map(Timestamp::from),
@@ -261,7 +274,7 @@ impl Archive {
     /// Adds a marker that is named by its time, so that a late write never replaces another.
     pub(crate) async fn add_time(&self, folder: &str, time: Timestamp) -> Result<(), Error> {
         let path = self.path(&format!("{folder}/{}-{}", time.seconds(), time.nanos()));
-        self.bucket.put(&path, &Moment::from(time)).await
+        self.bucket.put(&path, &StoredTimestamp::from(time)).await
     }
 
     /// The outcome of the last verification. A corrupt record counts as none, so that the next one replaces it.

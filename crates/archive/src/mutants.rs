@@ -28,6 +28,16 @@ pub const LINKS: &[&str] = &[
 /// The bugs in code that only real nodes run, for the model-based test.
 pub const NODES: &[&str] = &["only-claims-fence", "takeover-ignores-uploads", "replay-reads-one-archive"];
 
+/// The skipped steps of an erasure, for its black-box test.
+pub const ERASURE: &[&str] = &[
+    "erasure-not-recorded",
+    "erasure-without-a-snapshot",
+    "erasure-without-a-deadline",
+    "erased-rows-left-in-tables",
+    "erased-entries-left-in-the-wal",
+    "erased-data-left-in-quarantine",
+];
+
 /// The bug that is switched on for the whole process.
 #[cfg(debug_assertions)]
 static INJECTED: std::sync::LazyLock<Option<String>> = std::sync::LazyLock::new(|| {
@@ -38,7 +48,7 @@ static INJECTED: std::sync::LazyLock<Option<String>> = std::sync::LazyLock::new(
 
 #[cfg(debug_assertions)]
 fn is_listed(name: &str) -> bool {
-    [ALL, LINKS, NODES].iter().any(|list| list.contains(&name))
+    [ALL, LINKS, NODES, ERASURE].iter().any(|list| list.contains(&name))
 }
 
 #[cfg(debug_assertions)]

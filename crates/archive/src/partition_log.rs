@@ -13,12 +13,9 @@ use prost::Message;
 
 use crate::damage::{Markers, Suspects};
 use crate::download::Download;
-use crate::frontier::Stamp;
 use crate::listing::{END, Listing};
-use crate::objects::{Head, Segment};
-use crate::stage::Meter;
-use crate::writer::{Extent, advance};
-use crate::{Archive, Error};
+use crate::objects::{Extent, Head, Segment, Stamp, advance};
+use crate::{Archive, Error, Meter};
 
 /// What a cut needs to know about one archived entry.
 #[derive(Debug, Clone)]

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 use crate::layout::parse_index;
 use crate::listing::Listing;
@@ -17,7 +16,10 @@ const PIN_LIFETIME: Duration = Duration::from_secs(48 * 60 * 60);
 
 /// Suspends retention until [`unpin`].
 pub async fn pin(archive: &Archive, name: &str, now: Timestamp) -> Result<(), Error> {
-    archive.bucket.put(&archive.path(&format!("pins/{name}")), &Moment::from(now.plus(PIN_LIFETIME))).await
+    archive
+        .bucket
+        .put(&archive.path(&format!("pins/{name}")), &StoredTimestamp::from(now.plus(PIN_LIFETIME)))
+        .await
 }
 
 /// Removes a [`pin`].

@@ -46,6 +46,22 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     }
     /// Writes an object, replacing any other.
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error>;
+    /// Reads an object only if a holder of the location's key has written it.
+    async fn get_encrypted(&self, _path: &str) -> Result<Option<Bytes>, Error> {
+        Ok(None)
+    }
+    /// Like [`Self::put`], but writes nothing if the object would be stored as plaintext.
+    async fn put_encrypted(&self, _path: &str, _bytes: Bytes) -> Result<(), Error> {
+        Ok(())
+    }
+    /// Encrypts a field of the plaintext object at `path`, if the location has a key.
+    async fn encrypt_field(&self, _path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        Ok(bytes)
+    }
+    /// The inverse of [`Self::encrypt_field`].
+    async fn decrypt_field(&self, _path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        Ok(bytes)
+    }
     /// Writes an object unless the path exists. Returns whether it wrote.
     async fn create(&self, path: &str, bytes: Bytes) -> Result<bool, Error>;
     /// The first objects in a folder whose names sort after `after`. The store chooses how many.

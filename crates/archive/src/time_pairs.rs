@@ -1,7 +1,6 @@
 //! Markers that are named by two times, so that a listing is enough to read them.
 
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 use crate::{Archive, Error};
 
@@ -20,7 +19,7 @@ fn parse(name: &str) -> Option<Pair> {
 
 /// Safe to repeat.
 pub(crate) async fn add(archive: &Archive, folder: &str, pair: Pair) -> Result<(), Error> {
-    archive.bucket.put(&path(archive, folder, pair), &Moment::from(pair[1])).await
+    archive.bucket.put(&path(archive, folder, pair), &StoredTimestamp::from(pair[1])).await
 }
 
 /// Sorted by the first time.

@@ -9,27 +9,18 @@ use std::time::Duration;
 use engine::catalog::backup::CutPoint;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join3};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::chain::Span;
+use crate::concurrency::for_partitions;
 use crate::frontier::Unconfirmed;
 use crate::frontier::choice::{self, Limits};
 use crate::frontier::gaps::Gaps;
 use crate::listing::END;
 use crate::partition_log::{PartitionLog, Position, is_within};
-use crate::stage::Meter;
-use crate::{Archive, Error, fork, mutants, show_time};
+use crate::{Archive, Error, Meter, fork, mutants, show_time};
 
-const CONCURRENT_PARTITIONS: usize = 16;
 /// Each holds the listing of a whole log in memory.
 const CONCURRENT_AUDITS: usize = 4;
-
-/// Runs one future for each partition, several at a time.
-pub(crate) fn for_partitions<'a, T: Send + 'a>(
-    work: impl Iterator<Item = impl Future<Output = Result<T, Error>> + Send + 'a>,
-) -> BoxFuture<'a, Result<Vec<T>, Error>> {
-    Box::pin(stream::iter(Vec::from_iter(work)).buffered(CONCURRENT_PARTITIONS).try_collect())
-}
 
 /// A state of the whole hub in which every received message was sent and every acknowledged one was received.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,17 +10,13 @@ use engine::time::Timestamp;
 use prost::Message;
 use storage::tables::snapshot::Rows;
 
-use crate::chain::read_pages;
-use crate::frontier::Frontier;
+use crate::download::read_pages;
 use crate::listing::{END, Listing};
-use crate::objects::{Head, LogEntry, Manifest, Page, Segment, Tally};
-use crate::stage::Meter;
-use crate::{Archive, Error, frame, mutants};
+use crate::objects::{Extent, Frontier, Head, LogEntry, Manifest, Page, Segment, Tally, advance};
+use crate::{Archive, Error, Meter, frame, mutants};
 
 /// A segment ends with the entry that brings it to this size.
 pub const SEGMENT_BYTES: usize = 4 << 20;
-/// Row bytes in a snapshot page.
-pub const PAGE_BYTES: usize = 4 << 20;
 /// Less log than this replays faster than a snapshot is taken.
 const SNAPSHOT_LOG_BYTES_MIN: u64 = 16 << 20;
 /// A smaller segment counts as this much log, because reading it takes a request. That bounds the length of a chain.
@@ -51,16 +47,6 @@ pub fn start_run(
         gaps: progress.gaps + u64::from(is_gap),
         exposed_since: progress.exposed_since.or(Some(if is_gap { progress.at } else { at.into() })),
         ..progress.clone()
-    }
-}
-
-/// Advances a log time and a dependency vector over one entry.
-pub(crate) fn advance(at: &mut Timestamp, depends: &mut [u64], header: &EntryHeader) {
-    *at = header.at.map_or(*at, |time| (*at).max(time.into()));
-    if let Some((partition, index)) = header.dependency()
-        && let Some(highest) = depends.get_mut(partition.0 as usize)
-    {
-        *highest = index.max(*highest);
     }
 }
 
@@ -143,35 +129,6 @@ fn check_prefix(path: &str, found: &[LogEntry], ours: &[LogEntry]) -> Result<(),
     }
 }
 
-/// The place in the log of a segment that was written or read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Extent {
-    pub(crate) first: u64,
-    pub(crate) last: u64,
-    /// The object's size as written.
-    pub(crate) bytes: u64,
-    pub(crate) tally: Option<Tally>,
-    /// The size of its entries.
-    pub entry_bytes: u64,
-}
-
-impl Extent {
-    pub(crate) fn of(first: u64, segment: &Segment, bytes: u64) -> Self {
-        let entry_bytes = segment.entries.iter().map(|it| it.data.len() as u64).sum();
-        Self {
-            first,
-            last: first + segment.entries.len() as u64 - 1,
-            bytes,
-            tally: segment.tally,
-            entry_bytes,
-        }
-    }
-
-    pub(crate) fn next_tally(self) -> Option<Tally> {
-        self.tally.map(|it| it.plus(1, self.bytes))
-    }
-}
-
 /// Finds the last uploaded segment. If the store has lost it, the next one would not connect.
 ///
 /// It takes one request if `known` is that segment.
@@ -205,12 +162,7 @@ pub async fn newest_segment(archive: &Archive, partition: u32, upto: u64) -> Res
     Ok(listing.at_or_before(END).await?.unwrap_or(newest))
 }
 
-/// Records that two clusters may have written to the archive since `at`. Restore points end before that time.
-pub async fn mark_forked(archive: &Archive, at: Timestamp) -> Result<(), Error> {
-    archive.add_time("forks", at).await
-}
-
-/// Whether any writer has [found a fork](mark_forked). All writers must then stop.
+/// Whether the archive has a [fork marker](crate::fork::mixed_from). All writers must then stop.
 pub async fn is_forked(archive: &Archive) -> Result<bool, Error> {
     Ok(!archive.times("forks").await?.is_empty())
 }

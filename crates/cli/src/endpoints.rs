@@ -12,7 +12,9 @@ use crate::args::Global;
 /// The default data directory of `dev`.
 pub const DATA_DIR_DEFAULT: &str = "./.outlast";
 /// The default HTTP address of a server.
-const SERVER_DEFAULT: &str = "http://127.0.0.1:4002";
+pub(crate) const SERVER_DEFAULT: &str = "http://127.0.0.1:4002";
+/// The configuration file of a node that was installed from the package.
+pub(crate) const CONFIG_PACKAGED: &str = "/etc/outlast/outlast.toml";
 const FILE: &str = "endpoints.json";
 
 /// The contents of `endpoints.json`.
@@ -52,7 +54,7 @@ impl Endpoints {
     }
 
     /// The URL for commands, preferring an address that requires no authentication.
-    fn url(&self) -> Option<String> {
+    pub(crate) fn url(&self) -> Option<String> {
         let open = self.http.iter().find(|address| !self.guarded.contains(address));
         let open = open.map(|address| format!("http://{address}"));
         open.or_else(|| self.http.first().map(|address| format!("https://{address}")))

@@ -8,6 +8,7 @@ mod client;
 pub mod commands;
 mod demo;
 mod drill;
+mod driver;
 pub mod endpoints;
 pub mod failed;
 pub mod net;

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Requirements};
+use engine::catalog::placement::{
+    self, Cluster, Level, NotPlaced, RejectedCandidate, Requirements, UnresponsiveNodes,
+};
 use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{
     self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive,
@@ -81,7 +83,7 @@ pub struct Layout {
     /// When the catalog was read, as Unix time.
     pub heard_at: Duration,
     /// The nodes known to be unresponsive or out of disk space.
-    pub absent: Absent,
+    pub absent: UnresponsiveNodes,
     /// The placements of hubs that a plan would create.
     pub planned: Vec<Placed>,
     /// Whether this layout comes from the on-disk cache, and may be stale.
@@ -93,6 +95,12 @@ impl Layout {
     pub fn placement(&self, hub: HubId, partition: PartitionId) -> Option<&PlacementView> {
         let at = self.placements.binary_search_by_key(&(hub, partition), |it| (it.hub, it.partition));
         self.placements.get(at.ok()?)
+    }
+
+    /// The desired replicas of a hub's partitions, in order.
+    pub fn placements_of(&self, hub: HubId) -> &[PlacementView] {
+        let rest = &self.placements[self.placements.partition_point(|it| it.hub < hub)..];
+        &rest[..rest.partition_point(|it| it.hub == hub)]
     }
 
     /// A partition's current lineage.
@@ -154,7 +162,7 @@ impl Layout {
                 domain: String::new(),
                 like,
                 of: 1,
-                passed: Vec::new(),
+                rejected: Vec::new(),
             });
         }
         if let Some((level, domain)) =
@@ -162,7 +170,7 @@ impl Layout {
         {
             let like = nodes.first().map(|node| node.name.clone()).unwrap_or_default();
             let (domain, of) = (domain.to_owned(), nodes.len());
-            return Err(NotPlaced::OneDomain { level, domain, like, of, passed: Vec::new() });
+            return Err(NotPlaced::OneDomain { level, domain, like, of, rejected: Vec::new() });
         }
         let (mut loads, mut placed) = (placement::loads(&self.placements), Vec::new());
         for node in self.planned.iter().flat_map(|planned| &planned.nodes) {
@@ -189,10 +197,11 @@ impl Layout {
 
     /// Adds the unresponsive and full nodes to the explanation of a failed placement.
     fn with_the_absent(&self, mut why: NotPlaced) -> NotPlaced {
-        let (NotPlaced::TooFew { of, passed, .. } | NotPlaced::OneDomain { of, passed, .. }) = &mut why;
-        let absent =
-            |node: &NodeView| Some(Passed { node: node.name.clone(), is: self.absent.bars(node.id)? });
-        passed.extend(self.nodes.iter().filter_map(absent));
+        let (NotPlaced::TooFew { of, rejected, .. } | NotPlaced::OneDomain { of, rejected, .. }) = &mut why;
+        let absent = |node: &NodeView| {
+            Some(RejectedCandidate { node: node.name.clone(), is: self.absent.bars(node.id)? })
+        };
+        rejected.extend(self.nodes.iter().filter_map(absent));
         *of = self.nodes.len();
         why
     }
@@ -245,9 +254,9 @@ pub(crate) mod tests {
     #[test]
     fn new_hub_uses_unresponsive_nodes_only_if_needed_and_the_others_form_a_quorum() {
         let placed = |all: u64, silent: &[u64], min: Option<u32>| {
-            let absence = placement::Absence { since: Duration::ZERO, replaced_at: None };
-            let nodes = silent.iter().map(|id| (NodeId(*id), absence)).collect();
-            let absent = Absent { nodes, ..Absent::default() };
+            let unresponsive = placement::UnresponsiveNode { since: Duration::ZERO, replaced_at: None };
+            let nodes = silent.iter().map(|id| (NodeId(*id), unresponsive)).collect();
+            let absent = UnresponsiveNodes { nodes, ..UnresponsiveNodes::default() };
             let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
             let placed = layout.first_placements(1, &ReplicasWanted { min, ..ReplicasWanted::default() });
             placed.ok().map(|mut placed| placed.remove(0).nodes)
@@ -261,7 +270,8 @@ pub(crate) mod tests {
     #[test]
     fn new_hub_avoids_full_disks_and_names_them_if_placement_fails() {
         let placed = |all: u64| {
-            let absent = Absent { full: [NodeId(1), NodeId(2)].into(), ..Absent::default() };
+            let absent =
+                UnresponsiveNodes { full: [NodeId(1), NodeId(2)].into(), ..UnresponsiveNodes::default() };
             let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
             layout.first_placements(1, &ReplicasWanted::default())
         };

@@ -6,13 +6,13 @@
 //! - [`reconciler`]: converges one node on the catalog, and runs the other two machines
 //! - [`repair`]: replaces replicas that are corrupt or do not fit on the disk
 //! - [`placer`]: moves replicas between nodes; active on the catalog leader only
-//! - [`rollback`], [`edition`], [`replicas`]: the rules that the machines apply
+//! - [`rollback`], [`cluster_version`], [`replicas`]: the rules that the machines apply
 //! - [`upgrade`]: rolling upgrades of services and of Outlast
 //! - [`availability`]: the check before every planned stop; [`stop_check`]: its quorum rule
 //! - [`layout`]: the catalog's contents as a node has read them
 
 pub mod availability;
-pub mod edition;
+pub mod cluster_version;
 pub mod layout;
 pub mod mutants;
 pub mod placer;

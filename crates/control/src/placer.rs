@@ -192,7 +192,7 @@ pub fn move_command(step: &Move) -> PlaceReplicas {
 mod tests {
     use std::time::Duration;
 
-    use engine::catalog::placement::{Absence, Absent, MoveCause};
+    use engine::catalog::placement::{MoveCause, UnresponsiveNode, UnresponsiveNodes};
     use engine::catalog::{NodeView, PlacementView, ReplicaView};
 
     use super::*;
@@ -219,9 +219,9 @@ mod tests {
             left: Vec::new(),
             founded: None,
         };
-        let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::ZERO) };
-        let nodes = lost.iter().map(|node| (NodeId(*node), absence)).collect();
-        let absent = Absent { nodes, ..Absent::default() };
+        let unresponsive = UnresponsiveNode { since: Duration::ZERO, replaced_at: Some(Duration::ZERO) };
+        let nodes = lost.iter().map(|node| (NodeId(*node), unresponsive)).collect();
+        let absent = UnresponsiveNodes { nodes, ..UnresponsiveNodes::default() };
         let layout = Layout { placements: vec![placement], absent, ..Layout::default() };
         (layout, Membership { learners: set(learners), ..Membership::of_voters(set(voters)) })
     }
@@ -240,7 +240,7 @@ mod tests {
         let (mut layout, members) = group(&[1, 2, 3], &[4], &[]);
         layout.nodes = vec![NodeView { state: NodeState::Draining, ..node(4) }];
         assert!(!has_settled(&layout, GROUP, &members), "it gets there, and moves on then");
-        layout.absent.nodes.insert(NodeId(4), Absence { since: Duration::ZERO, replaced_at: None });
+        layout.absent.nodes.insert(NodeId(4), UnresponsiveNode { since: Duration::ZERO, replaced_at: None });
         assert!(has_settled(&layout, GROUP, &members));
         layout.nodes = vec![node(4)];
         assert!(!has_settled(&layout, GROUP, &members), "it may come back");
@@ -249,8 +249,9 @@ mod tests {
     #[test]
     fn moves_are_replanned_on_layout_changes_but_not_on_elapsed_time() {
         let (mut before, _) = group(&[1, 2, 4], &[], &[]);
-        let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(10)) };
-        before.absent.nodes.insert(NodeId(4), absence);
+        let unresponsive =
+            UnresponsiveNode { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(10)) };
+        before.absent.nodes.insert(NodeId(4), unresponsive);
         let is_same_after = |change: fn(&mut Layout)| {
             let mut after = before.clone();
             change(&mut after);

@@ -54,7 +54,7 @@ pub trait LocalState {
     /// The highest cluster version that each connected node supports.
     fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32>;
     /// The cluster version in effect.
-    fn agreed_cluster_version(&self) -> u32;
+    fn known_cluster_version(&self) -> u32;
 }
 
 /// An input of [`Reconciler::step`](crate::Reconciler::step).

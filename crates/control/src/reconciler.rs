@@ -5,7 +5,7 @@
 //! 3. Drop removed hubs. Open the other hubs and their local replicas.
 //! 4. Give each replica its desired members. Remove the replicas that have left their groups.
 //! 5. [Repair](crate::repair) faulty replicas, then publish the layout.
-//! 6. On the catalog leader: [move replicas](crate::placer) and raise the [cluster version](crate::edition).
+//! 6. On the catalog leader: [move replicas](crate::placer) and raise the [cluster version](crate::cluster_version).
 //!
 //! Nothing is closed or deleted while the catalog is unreachable. An open replica is deleted only if the catalog no
 //! longer places it, its leader reports that it has left, and it holds nothing that the leader has lost.
@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::catalog::{AuditCheckpoint, CATALOG, HubView, Refusal, RegisterNode};
+use engine::cluster_version::CLUSTER_VERSION_MIN;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 
@@ -22,7 +23,7 @@ use crate::protocol::MembersQuery;
 use crate::repair::{self, RepairEvent};
 use crate::replicas::{has_left, is_placed, place_of, replica_to_open};
 use crate::rollback::{self, Verdict};
-use crate::{Action, Event, Layout, LocalState, edition};
+use crate::{Action, Event, Layout, LocalState, cluster_version};
 
 /// In a registration, asks the catalog to assign the node id.
 const NEW_NODE: u64 = 0;
@@ -88,7 +89,7 @@ impl Reconciler {
                 // The first node of a new cluster registers before it raises the version.
                 let registered = self.layout.node(local.node_id());
                 registered
-                    .and_then(|_| edition::next(&self.layout, local))
+                    .and_then(|_| cluster_version::next(&self.layout, local))
                     .map(|raise| vec![Action::RaiseClusterVersion(raise)])
             }
             Event::Repair(event) => Some(repair::step(event, &self.layout, local)),
@@ -107,7 +108,7 @@ impl Reconciler {
         match verdict {
             Verdict::Current => {
                 self.layout = layout;
-                self.converge(reading.stored_hubs, local.node_id())
+                self.converge(reading.stored_hubs, local)
             }
             Verdict::Unverified(checkpoint) => {
                 self.reading = Some(Reading { unverified: Some((layout, checkpoint)), ..reading });
@@ -122,14 +123,20 @@ impl Reconciler {
     }
 
     /// Stages 2 to 6.
-    fn converge(&self, stored_hubs: BTreeSet<HubId>, me: NodeId) -> Vec<Action> {
+    fn converge(&self, stored_hubs: BTreeSet<HubId>, local: &dyn LocalState) -> Vec<Action> {
         let layout = &self.layout;
         // Cache before any replica opens: after a restart, the cache exposes a catalog that predates the replica's hub.
         let mut actions = vec![Action::Accept(Arc::clone(layout)), Action::Configure(Arc::clone(layout))];
-        if let Some(registration) = self.changed_registration(me) {
+        if let Some(registration) = self.changed_registration(local.node_id()) {
             actions.extend([Action::Register(registration), Action::AnnounceChange]);
         }
         actions.push(Action::Step(Event::CheckReplica((CATALOG, PartitionId(0)))));
+        if layout.cluster_settings.cluster_version().max(local.known_cluster_version()) < CLUSTER_VERSION_MIN
+        {
+            // Only the catalog runs, until its leader has raised the version.
+            let steps = [Event::CheckMembers, Event::CheckClusterVersion].map(Action::Step);
+            return actions.into_iter().chain([Action::HubsSynced]).chain(steps).collect();
+        }
         // Drop before opening: a new hub may have taken the name of a removed one.
         actions.extend(removed_hubs(stored_hubs, &layout.hubs).into_iter().map(Action::DropHub));
         actions.extend(layout.hubs.iter().flat_map(|hub| sync_hub(hub, true)));

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::catalog::placement::{Absent, Move, instead_of, is_short};
+use engine::catalog::placement::{Move, UnresponsiveNodes, instead_of, is_short};
 use engine::catalog::{PlaceReplicas, PlacementView};
 use replication::{Membership, ReplicaId};
 use storage::GroupKey;
@@ -23,8 +23,6 @@ use crate::{Action, Layout, LocalState, mutants};
 
 /// The fewest replicas that an eviction may leave.
 const OTHERS_MIN: usize = 2;
-/// The cluster version from which placement heeds a reported shortage. An older node would choose this node again.
-const RELOCATION_SINCE: u32 = 4;
 
 /// What is wrong with a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +74,6 @@ pub(crate) fn step(event: RepairEvent, layout: &Layout, local: &dyn LocalState) 
             next_step(layout, key, fault, &members, &progress).unwrap_or_default()
         }
         RepairEvent::Evicted(key) => vec![Action::MarkEvicted(key)],
-        RepairEvent::CheckSpace if local.agreed_cluster_version() < RELOCATION_SINCE => Vec::new(),
         RepairEvent::CheckSpace => {
             let movable = local
                 .oversized_replicas()
@@ -151,7 +148,7 @@ fn is_needed(progress: &ReplicationProgress, replica: u64) -> bool {
 }
 
 /// Whether enough other replicas remain, all of them responsive and writable, and at least one not a witness.
-fn is_spare(placement: &PlacementView, absent: &Absent, replica: u64) -> bool {
+fn is_spare(placement: &PlacementView, absent: &UnresponsiveNodes, replica: u64) -> bool {
     let others = || placement.replicas.iter().filter(|placed| placed.replica != replica);
     others().count() >= OTHERS_MIN
         && others().all(|placed| absent.bars(placed.node).is_none())
@@ -178,9 +175,9 @@ fn eviction(placement: &PlacementView, replica: u64, others_min: usize) -> Optio
 mod tests {
     use std::time::Duration;
 
-    use engine::catalog::placement::Absence;
-    use engine::catalog::{ReplicaView, WITNESSES_FROM};
-    use engine::id::{HubId, NodeId, PartitionId};
+    use engine::catalog::ReplicaView;
+    use engine::catalog::placement::UnresponsiveNode;
+    use engine::id::{HubId, NodeId, PartitionId, WITNESSES_FROM};
 
     use super::*;
 
@@ -200,10 +197,10 @@ mod tests {
 
     /// Whether the first of these is spare.
     fn first_is_spare(replicas: &[u64], silent: &[u64], full: &[u64]) -> bool {
-        let absence = Absence { since: Duration::ZERO, replaced_at: None };
-        let nodes = silent.iter().map(|node| (NodeId(*node), absence)).collect();
+        let unresponsive = UnresponsiveNode { since: Duration::ZERO, replaced_at: None };
+        let nodes = silent.iter().map(|node| (NodeId(*node), unresponsive)).collect();
         let full = full.iter().copied().map(NodeId).collect();
-        is_spare(&placed(replicas), &Absent { nodes, full, ..Absent::default() }, 1)
+        is_spare(&placed(replicas), &UnresponsiveNodes { nodes, full, ..UnresponsiveNodes::default() }, 1)
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::PlacementView;
-use engine::catalog::recovery::Founded;
+use engine::catalog::recovery::LineageStart;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 use replication::{Membership, ReplicaId};
@@ -65,7 +65,7 @@ pub struct ReplicaSpec {
     /// Whether the catalog has placed other replicas, or may have without this node's knowledge.
     pub may_have_company: bool,
     /// The group's lineage, if a recovery began it. Otherwise the group has its hub's.
-    pub founded: Option<Founded>,
+    pub founded: Option<LineageStart>,
 }
 
 impl ReplicaSpec {

@@ -9,6 +9,7 @@ use crate::catalog::encoding::WireReply;
 use crate::catalog::{Lease, LeaseChange, rows as catalog};
 use crate::partition::collections::rows as collections;
 use crate::partition::command::Message;
+use crate::partition::erasure;
 use crate::partition::feed::backup::{BACKUP_PROBLEMS, BackupProblemsRow};
 use crate::partition::feed::rows as feed;
 use crate::partition::maintenance;
@@ -30,6 +31,7 @@ use crate::partition::state::keys;
 use crate::partition::state::listed::ListedRow;
 use crate::partition::state::meta::MetaRow;
 use crate::partition::state::outbox::OutboxCursor;
+use crate::partition::state::past::loaded_chunk;
 use crate::partition::state::payloads::{IdleRow, PayloadRow};
 use crate::partition::state::queue::QueueChunk;
 use crate::partition::state::requests::{RequestAgeRow, RequestRow};
@@ -37,39 +39,37 @@ use crate::partition::state::sweeps::SweepRow;
 use crate::partition::state::terminations::TerminationRow;
 use crate::partition::state::timers::{DueRow, TimerRow};
 use crate::partition::state::values::ValueRow;
-use crate::rows::{Key, Row, Value, decode};
+use crate::rows::{Corrupt, Key, Range, Row, Value, WorkingSet};
 
-/// Whether this is a partition's meta row, which holds the state digest and is not part of it.
-pub(crate) fn holds_digest(key: &Key) -> bool {
-    key.table() == keys::META
-}
+impl WorkingSet {
+    /// Loads a row from the store, or `None` if the store lacks it. A row already in memory is newer and is kept.
+    pub fn load(&mut self, key: Key, value: Option<Bytes>) -> Result<(), Corrupt> {
+        self.load_with(key, value, checked)
+    }
 
-/// The state digest in an encoded meta row.
-pub(crate) fn digest_in(meta: &Bytes) -> u64 {
-    decode::<MetaRow>(meta).digest
-}
-
-/// An encoded meta row with another state digest.
-pub(crate) fn with_digest(meta: &Bytes, digest: u64) -> Bytes {
-    let mut meta: MetaRow = decode(meta);
-    meta.digest = digest;
-    meta.encode_to_vec().into()
+    /// Loads the store's rows of `range`, in order. Fewer rows than the limit means that the store has no more. The
+    /// range counts as complete until the next change.
+    pub fn load_range(&mut self, range: &Range, rows: Vec<(Key, Bytes)>) -> Result<(), Corrupt> {
+        self.load_range_with(range, rows, check)
+    }
 }
 
 /// [`check`] for a row loaded by key. An instance row stays decoded, because it is about to be read, usually several
 /// times.
-pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
+fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
     match key.table() {
-        keys::INSTANCE => instance(&value).map(|row| Value::read_as(value, row)),
+        keys::INSTANCE => InstanceRow::checked(&value).map(|row| Value::read_as(value, row)),
+        keys::HISTORY => check(key, &value).map(|()| loaded_chunk(value)),
         _ => check(key, &value).map(|()| value.into()),
     }
 }
 
 /// Returns an error message if `value` is not a valid row of `key`'s table.
-pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
+#[expect(clippy::too_many_lines, reason = "one arm for each table")]
+fn check(key: &Key, value: &Bytes) -> Result<(), String> {
     match key.table() {
         keys::META => is::<MetaRow>(value),
-        keys::INSTANCE => instance(value).map(drop),
+        keys::INSTANCE => InstanceRow::checked(value).map(drop),
         keys::VALUE | keys::ACTIVITY_INPUT => is::<ValueRow>(value),
         keys::HISTORY => read_chunk(value).map(|_| ()),
         keys::INBOX => inbox(value),
@@ -86,7 +86,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         keys::SWEEP => is::<SweepRow>(value),
         keys::TERMINATION => is::<TerminationRow>(value),
         keys::FINISHED => is::<FinishedRow>(value),
-        keys::LISTED | keys::BY_STATE | keys::BY_NAME => is::<ListedRow>(value),
+        keys::LISTED | keys::BY_STATE | keys::BY_NAME | keys::BY_TAG => is::<ListedRow>(value),
         feed::EVENT => is::<feed::EventRow>(value),
         feed::CURSOR => is::<feed::CursorRow>(value),
         feed::LETTER => is::<feed::DeadLetterRow>(value),
@@ -104,6 +104,8 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         collections::COLLECTION => is::<collections::Collection>(value),
         collections::ITEM => is::<collections::Item>(value),
         purges::PURGE => is::<purges::PurgeRecord>(value),
+        erasure::ERASING => is::<erasure::Erase>(value),
+        erasure::ERASE_CURSOR => is::<erasure::CursorRow>(value),
         BACKUP_PROBLEMS => is::<BackupProblemsRow>(value),
         maintenance::MAINTENANCE => is::<maintenance::Maintenance>(value),
         maintenance::PARKED => is::<maintenance::ParkedRow>(value),
@@ -120,7 +122,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::LEASE => is::<Lease>(value),
         catalog::LEASE_CHANGE => is::<LeaseChange>(value),
         catalog::CREDENTIAL => is::<catalog::CredentialRow>(value),
-        catalog::AUDIT_EVENT => is::<catalog::AuditEventRow>(value),
+        catalog::AUDIT_EVENT => is::<crate::catalog::AuditEventRecord>(value),
         catalog::SERVICE => is::<crate::catalog::services::Service>(value),
         catalog::DRILLS => is::<crate::catalog::drills::Drills>(value),
         catalog::DRILL_REPORT => is::<crate::catalog::drills::StoredReport>(value),
@@ -130,6 +132,8 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::REGISTER => is::<crate::catalog::backup::RegisterRow>(value),
         catalog::PENDING_FENCE => is::<crate::catalog::backup::PendingFence>(value),
         catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),
+        catalog::TRANSFER => is::<crate::catalog::backup::Transfer>(value),
+        catalog::ERASURE => is::<crate::catalog::backup::Erasure>(value),
         catalog::UPGRADE => is::<crate::catalog::upgrade::Upgrade>(value),
         catalog::RECOVERY => is::<crate::catalog::recovery::RecoveryJob>(value),
         catalog::REQUEST => reply(value),
@@ -155,17 +159,6 @@ fn inbox(value: &Bytes) -> Result<(), String> {
 fn mailbox(value: &Bytes) -> Result<(), String> {
     let chunk = QueueChunk::decode(value.clone()).map_err(|error| error.to_string())?;
     MailKind::check(&chunk)
-}
-
-pub(crate) fn instance(value: &Bytes) -> Result<InstanceRow, String> {
-    let row = InstanceRow::read(value).map_err(|error| error.to_string())?;
-    if row.status.is_none() {
-        return Err("an instance has no status".to_owned());
-    }
-    if !row.values_are_known() {
-        return Err(format!("an instance names unknown texts: {:#x}", row.values));
-    }
-    Ok(row)
 }
 
 /// Golden rows must decode without losing a field, which detects changed field numbers.

@@ -275,6 +275,9 @@ impl fmt::Display for Epoch {
     }
 }
 
+/// Witness replica ids start here, so an id permanently determines the replica's kind.
+pub const WITNESSES_FROM: u64 = 1_000_000_000_000;
+
 #[cfg(test)]
 mod tests {
     use super::*;

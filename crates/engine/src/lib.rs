@@ -12,6 +12,7 @@
 #![deny(missing_docs, clippy::wildcard_enum_match_arm, clippy::indexing_slicing)]
 
 pub mod catalog;
+pub mod cluster_version;
 pub mod event;
 mod format;
 pub mod id;

@@ -26,6 +26,9 @@ pub const NOTE_BYTES_MAX: usize = 1 << 20;
 pub const PAYLOAD_BYTES_MIN: usize = 64 << 10;
 /// Bytes of an out-of-line value per log entry. Other commands of the partition wait behind it.
 pub const PAYLOAD_PART_BYTES_MAX: usize = 512 << 10;
+/// How long an upload's first attempt keeps a payload without references. The first reference ends that, but not the
+/// longer retention of a repeated upload.
+pub const PAYLOAD_RETENTION: std::time::Duration = std::time::Duration::from_secs(30);
 /// Bytes in one turn result, including all actions.
 pub const TURN_BYTES_MAX: usize = 16 << 20;
 /// Bytes in one log entry; storage splits it into frames and commits it whole.

@@ -5,6 +5,10 @@
 
 /// An external event that waited during continue-as-new is lost.
 pub const EVENT_DROPPED_ON_CONTINUE_AS_NEW: &str = "event-dropped-on-continue-as-new";
+/// A resize keeps what was removed after its first pass.
+pub const RESIZE_MISSES_REMOVALS: &str = "resize-misses-removals";
+/// A transfer copies the messages that their receiver has applied but not acknowledged.
+pub const TRANSFER_REPEATS_MESSAGES: &str = "transfer-repeats-messages";
 /// A timer fires before it is due.
 pub const TIMER_COMPARE: &str = "timer-compare";
 /// A timer armed under an earlier leader fires twice.
@@ -197,6 +201,8 @@ pub const ALL: &[&str] = &[
     SEED_SET_REPORTED_EARLY,
     GAP_HIDES_A_NEW_ROW,
     CHECKPOINTED_ROW_NOT_REMOVED,
+    RESIZE_MISSES_REMOVALS,
+    TRANSFER_REPEATS_MESSAGES,
 ];
 
 #[cfg(debug_assertions)]

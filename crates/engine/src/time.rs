@@ -84,6 +84,29 @@ impl fmt::Display for Timestamp {
     }
 }
 
+/// A [`Timestamp`] as it is stored.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct StoredTimestamp {
+    /// Seconds since 1970.
+    #[prost(int64, tag = "1")]
+    pub seconds: i64,
+    /// Nanoseconds within the second.
+    #[prost(int32, tag = "2")]
+    pub nanos: i32,
+}
+
+impl From<Timestamp> for StoredTimestamp {
+    fn from(time: Timestamp) -> Self {
+        Self { seconds: time.seconds(), nanos: time.nanos() }
+    }
+}
+
+impl From<StoredTimestamp> for Timestamp {
+    fn from(stored: StoredTimestamp) -> Self {
+        Self::new(stored.seconds, stored.nanos)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

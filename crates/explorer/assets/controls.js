@@ -44,15 +44,33 @@ document.addEventListener("click", ({ target }) => {
   if (target.matches("[data-back]")) history.back();
 });
 
-document.addEventListener("change", ({ target }) => {
-  if (!(target instanceof HTMLInputElement) || !target.form?.matches(".selectable")) return;
-  const [all, ...rows] = [...target.form.querySelectorAll("input")].filter((input) => input.type === "checkbox");
-  if (target === all) rows.forEach((row) => (row.checked = all.checked));
-  all.checked = rows.every((row) => row.checked);
-  const verbs = rows.filter((row) => row.checked).flatMap((row) => row.dataset.verbs?.split(" "));
-  for (const button of target.form.querySelectorAll("button")) {
+/**
+ * Ticks the rows that `isTicked` selects, and offers the actions that apply to them.
+ * @param {(row: HTMLInputElement, all: HTMLInputElement) => boolean} isTicked
+ */
+function select(isTicked) {
+  const form = document.querySelector(".selectable");
+  if (!form) return;
+  const [all, ...rows] = [...form.querySelectorAll("input")].filter((input) => input.type === "checkbox");
+  rows.forEach((row) => (row.checked = isTicked(row, all)));
+  const ticked = rows.filter((row) => row.checked);
+  all.checked = ticked.length === rows.length;
+  const verbs = ticked.flatMap((row) => row.dataset.verbs?.split(" "));
+  for (const button of form.querySelectorAll("button")) {
     button.hidden = button.name === "verb" && !verbs.includes(button.value);
   }
+  // Back restores the selection by ID, because rows move.
+  history.replaceState({ selected: ticked.map((row) => row.value) }, "");
+}
+
+document.addEventListener("change", ({ target }) => {
+  if (!(target instanceof HTMLInputElement) || !target.form?.matches(".selectable")) return;
+  select((row, all) => (target === all ? all : row).checked);
+});
+document.addEventListener("reset", () => select(() => false));
+addEventListener("pageshow", () => {
+  const selected = history.state?.selected;
+  if (selected) select((row) => selected.includes(row.value));
 });
 
 let previousKey = "";

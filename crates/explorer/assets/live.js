@@ -2,6 +2,7 @@
 
 const TIMEOUT_MS = 25_000;
 const INTERVAL_MAX_MS = 30_000;
+const MESSAGE_MS = 15_000;
 
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
 const age = document.getElementById("age");
@@ -14,6 +15,13 @@ let attemptedAt = updatedAt;
 let backoffMs = 0;
 let isPaused = false;
 let isFetching = false;
+
+// The message after an action is true only for a moment, so it expires, and a reload or Back does not repeat it.
+const [firstUrl, loadedAt, lastingUrl] = [location.href, Date.now(), new URL(location.href)];
+if (lastingUrl.searchParams.has("done")) {
+  lastingUrl.searchParams.delete("done");
+  history.replaceState(history.state, "", lastingUrl);
+}
 
 /**
  * Makes `current` equal to `next` while keeping focus, scroll positions, open sections and typed text.
@@ -71,7 +79,8 @@ function showOffline(isOffline) {
 
 async function refresh() {
   const startedAt = Date.now();
-  const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const url = startedAt - loadedAt < MESSAGE_MS ? firstUrl : location.href;
+  const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   if (response.status === 401) return location.reload();
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   const next = page.getElementById("main");

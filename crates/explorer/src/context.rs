@@ -44,6 +44,11 @@ impl<'a> Context<'a> {
         url(page, &[&[("hub", self.hub.as_str())], params].concat())
     }
 
+    /// The selected hub if it exists, or else nothing, which selects the usual one.
+    pub(crate) fn existing_hub(&self) -> &str {
+        if self.session.hubs.contains(&self.hub) || !self.session.serving { &self.hub } else { "" }
+    }
+
     /// A link that keeps all current parameters except for `changes`.
     pub(crate) fn url_with(&self, page: &str, changes: &[(&str, &str)]) -> String {
         self.params.with(changes).with(&[("done", "")]).url(page)

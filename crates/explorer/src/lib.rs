@@ -15,6 +15,7 @@ mod client;
 mod context;
 mod pages;
 mod params;
+mod permissions;
 mod routes;
 mod session;
 mod shell;

@@ -35,6 +35,11 @@ impl Params {
         self.has(name).then(|| self.get(name).to_owned())
     }
 
+    /// A value without the spaces that copying adds around it. Spaces alone stay, so that a filter never vanishes.
+    pub(crate) fn typed(&self, name: &str) -> Option<String> {
+        self.optional(name).map(|text| trim(&text))
+    }
+
     pub(crate) fn required(&self, name: &str) -> Result<&str> {
         self.has(name).then(|| self.get(name)).ok_or_else(|| invalid(format!("`{name}` is required")))
     }
@@ -56,6 +61,11 @@ impl Params {
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.0).finish();
         if query.is_empty() { format!("./{page}") } else { format!("./{page}?{query}") }
     }
+}
+
+/// See [`Params::typed`].
+pub(crate) fn trim(text: &str) -> String {
+    crate::view::format::or(text.trim(), text).to_owned()
 }
 
 pub(crate) fn url(page: &str, params: &[(&str, &str)]) -> String {

@@ -24,6 +24,8 @@ pub(crate) enum Reply {
     },
     /// Plain text for a script.
     Text(String),
+    /// A CSV attachment, with the name of its list.
+    Spreadsheet(&'static str, String),
     /// A JSON attachment.
     Download {
         /// Must be safe in a header without quotes.
@@ -101,7 +103,7 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
     let page = match name {
         // Reading the hub `default` would create it.
         "instances" | "failures" | "entities" | "collections" | "schedules" | "workers" | "sites"
-        | "backups"
+        | "backups" | "purges"
             if ctx.session.hubs.is_empty() && ctx.session.serving =>
         {
             pages::overview::without_hubs(ctx).await
@@ -110,6 +112,7 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "instances" => pages::instances::page(ctx).await,
         "instance" => pages::instance::page(ctx).await?,
         "failures" => pages::failures::page(ctx).await?,
+        "purges" => pages::purges::page(ctx).await?,
         "selection" => pages::selection::preview(ctx).await?,
         "entities" => pages::entities::list(ctx).await?,
         "entity" => pages::entities::show(ctx).await?,
@@ -135,9 +138,10 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "drills" => pages::drills::list(ctx).await,
         "drill" => pages::drills::show(ctx).await?,
         "audit" => pages::audit::log(ctx).await?,
-        "approvals" => pages::audit::approvals(ctx).await?,
+        "approvals" => pages::approvals::page(ctx).await?,
         "action" => actions::page(ctx).await?,
         "bulk" => pages::bulk::preview(ctx).await?,
+        "csv" => return pages::spreadsheet::file(ctx).await,
         "download" => return pages::download::file(ctx).await,
         _ => return Err(not_found("the explorer has no such page".to_owned())),
     };
@@ -165,6 +169,11 @@ fn encode(reply: Reply, render: &dyn Fn(&Page) -> Markup) -> Response<Bytes> {
         Reply::Redirect(to) => redirect(head, to),
         Reply::SetCookie { cookie, to } => redirect(head.header(header::SET_COOKIE, cookie), to),
         Reply::Text(text) => finish(head, "text/plain; charset=utf-8", text.into()),
+        Reply::Spreadsheet(name, csv) => {
+            let head = head.header(header::CONTENT_DISPOSITION, format!("attachment; filename={name}.csv"));
+            // Without a byte order mark, Excel assumes a legacy encoding.
+            finish(head, "text/csv; charset=utf-8", format!("\u{feff}{csv}").into())
+        }
         Reply::Download { name, json } => {
             let head = head.header(header::CONTENT_DISPOSITION, format!("attachment; filename={name}.json"));
             finish(head, "application/json", json.into())

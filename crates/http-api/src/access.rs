@@ -3,32 +3,26 @@
 //! A token is generated here and returned once. Only its hash is stored.
 
 use api::{
-    Approval, ApprovalList, AuditEventList, AuditQuery, AuthMethod, Credential, CredentialCreated,
-    CredentialList, NewCredential, RoleName, SCHEMA,
+    Approval, ApprovalList, ApproveRequest, AuditEventList, AuthMethod, Credential, CredentialCreated,
+    CredentialList, ListApprovals, ListAuditEvents, ListCredentials, RevokeCredential, RoleName, SCHEMA,
 };
-use axum::Json as JsonBody;
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
 use engine::catalog::{
     self, Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, RemoveCredential,
     Reply, Role,
 };
 use engine::time::Timestamp;
-use http::StatusCode;
 use node::catalog::access::{audited, barred};
 use node::catalog::credentials::{TOKEN_PREFIX, token_hash};
 use operations::admin::audit;
 use operations::admin::convert::{resolve_time, time};
-use runtime::auth::{Action, ROLES, Resource, authorize_credential, role_name};
+use runtime::auth::{ROLES, authorize_credential, role_name};
 use runtime::observe::codes;
 
 use super::App;
-use super::extract::{Json, NamePath, NumberPath, Params, page_size};
-use super::permits::{Need, permit};
+use super::adapter::route;
+use super::extract::{page_size, parse_name};
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use super::stale_reads::AgeMax;
+use super::route_table::Route;
 use super::stale_reads::ReadMode;
 
 /// The audit log's names for loopback callers, nodes, the join token and the cluster's own actions.
@@ -53,39 +47,18 @@ fn is_reserved(name: &str) -> bool {
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Somewhere(Action::Secure),
-        create => Need::Somewhere(Action::Secure),
-        revoke => Need::Somewhere(Action::Secure),
-        approvals => Need::Node(Action::Recover),
-        approve => Need::Node(Action::Recover),
-        audit => Need::Node(Action::Secure),
-    }
+    vec![route(list), route(create), route(revoke), route(approvals), route(approve), route(audit)]
 }
 
-/// Lists credentials.
-///
-/// A caller scoped to some task hubs sees only credentials limited to those hubs.
-#[route(
-    get, path = "/api/v1/credentials",
-    tag = "access", operation_id = "listCredentials",
-    responses((status = 200, body = CredentialList))
-)]
-async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
+async fn list(app: App, _: ListCredentials) -> Result<CredentialList, Problem> {
     let credentials = manageable_credentials(&app).await?;
-    Ok(JsonBody(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() }))
+    Ok(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() })
 }
 
-/// Creates a credential.
-///
-/// The token is returned only in this response.
-#[route(
-    post, path = "/api/v1/credentials",
-    tag = "access", operation_id = "createCredential",
-    request_body = NewCredential,
-    responses((status = 201, body = CredentialCreated))
-)]
-async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Result<Response, Problem> {
+async fn create(
+    app: App,
+    api::CreateCredential { body: new }: api::CreateCredential,
+) -> Result<CredentialCreated, Problem> {
     // A certificate can have several names and authenticates as the first matching credential. A new
     // credential could therefore override its holder's permissions on other hubs.
     let touched = if new.proof == AuthMethod::Certificate { &[] } else { new.hubs.as_slice() };
@@ -122,32 +95,22 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
         expires: expires.transpose()?.map(Into::into),
     });
     change(&app, command, &new.name).await?;
-    let created = CredentialCreated { schema: SCHEMA, name: new.name, token };
-    Ok((StatusCode::CREATED, JsonBody(created)).into_response())
+    Ok(CredentialCreated { schema: SCHEMA, name: new.name, token })
 }
 
-/// Revokes a credential.
-///
-/// All nodes reject it within seconds and end its open calls.
-#[route(
-    delete, path = "/api/v1/credentials/{name}",
-    tag = "access", operation_id = "revokeCredential",
-    params(("name" = String, Path)),
-    responses((status = 204, description = "Revoked"))
-)]
-async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<StatusCode, Problem> {
+async fn revoke(app: App, RevokeCredential { name }: RevokeCredential) -> Result<(), Problem> {
+    let name = parse_name("name", &name)?;
     let is_for_all = authorize_credential(&app.caller()?, &[]).is_ok();
     if !is_for_all && manageable_credentials(&app).await?.iter().all(|known| known.name != name) {
         return Err(refused(Refusal::NotFound, &name, 0));
     }
     change(&app, Command::RemoveCredential(RemoveCredential { name: name.clone() }), &name).await?;
-    Ok(StatusCode::NO_CONTENT)
+    Ok(())
 }
 
 /// The credentials that the caller may manage.
 async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Problem> {
     let caller = app.caller()?;
-    permit(&caller, Need::Somewhere(Action::Secure), "")?;
     let mut credentials = app.node()?.catalog().credentials().await?;
     credentials.retain(|known| authorize_credential(&caller, &known.hubs).is_ok());
     Ok(credentials)
@@ -179,31 +142,14 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
     }
 }
 
-/// Lists open two-person approval requests.
-#[route(
-    get, path = "/api/v1/approvals",
-    tag = "access", operation_id = "listApprovals",
-    responses((status = 200, body = ApprovalList))
-)]
-async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
-    app.allow(Action::Recover, Resource::Node)?;
+async fn approvals(app: App, _: ListApprovals) -> Result<ApprovalList, Problem> {
     let now = app.api.now();
     let mut waiting = app.node()?.catalog().approvals().await?;
     waiting.retain(|row| Timestamp::from(row.expires) > now);
-    Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))
+    Ok(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() })
 }
 
-/// Approves another person's request.
-///
-/// The requester must then repeat the operation.
-#[route(
-    post, path = "/api/v1/approvals/{number}",
-    tag = "access", operation_id = "approve",
-    params(("number" = u64, Path)),
-    responses((status = 204, description = "Approved"))
-)]
-async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Result<StatusCode, Problem> {
-    app.allow(Action::Recover, Resource::Node)?;
+async fn approve(app: App, ApproveRequest { number }: ApproveRequest) -> Result<(), Problem> {
     let caller = app.caller()?;
     if let Some(providers) = app.api.access().oidc.get() {
         let waiting = app.node()?.catalog().approvals().await?;
@@ -218,7 +164,7 @@ async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Resu
     match app.api.change_access(approve).await? {
         Reply::Refused(Refusal::NotFound) => Err(no_request(number)),
         Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
-        _ => Ok(StatusCode::NO_CONTENT),
+        _ => Ok(()),
     }
 }
 
@@ -229,21 +175,11 @@ fn no_request(number: u64) -> Problem {
     )
 }
 
-/// Lists audit events.
-///
-/// Each event's hash covers the previous one.
-#[route(
-    get, path = "/api/v1/audit",
-    tag = "access", operation_id = "listDeeds",
-    params(AuditQuery, AgeMax),
-    responses((status = 200, body = AuditEventList))
-)]
 async fn audit(
-    State(app): State<App>,
-    Params(query): Params<AuditQuery>,
+    app: App,
+    ListAuditEvents { query }: ListAuditEvents,
     read_mode: ReadMode,
-) -> Result<JsonBody<AuditEventList>, Problem> {
-    app.allow(Action::Secure, Resource::Node)?;
+) -> Result<AuditEventList, Problem> {
     let (after, limit) = (query.after.unwrap_or(0), page_size(query.limit)?);
     if i64::try_from(after).is_err() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
@@ -251,11 +187,11 @@ async fn audit(
     let read = Box::pin(async {
         let page = app.node()?.catalog().audit_events(after, limit).await?;
         // Names are optional, so a failed layout read must not hide the log.
-        Ok((page, app.node()?.layout().await.unwrap_or_default()))
+        Ok((page, app.node()?.layouts().read().await.unwrap_or_default()))
     });
     let ((page, layout), as_of) = read_mode.read_catalog(&app, read).await?;
     let events = page.audit_events.iter().map(|view| audit::to_event(view, &layout)).collect();
-    Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last), as_of }))
+    Ok(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last), as_of })
 }
 
 fn role(name: RoleName) -> Role {
@@ -267,6 +203,7 @@ fn role(name: RoleName) -> Role {
         RoleName::RecoveryAdmin => Role::RecoveryAdmin,
         RoleName::SecurityAdmin => Role::SecurityAdmin,
         RoleName::Deployer => Role::Deployer,
+        RoleName::Monitor => Role::Monitor,
     }
 }
 

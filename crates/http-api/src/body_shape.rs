@@ -14,10 +14,6 @@ use serde_json::value::RawValue;
 
 use super::problem::Problem;
 
-/// Routes that were released accepting such arrays.
-const LENIENT_ROUTES: [&str; 3] =
-    ["/api/v1/cluster/apply", "/api/v1/hubs", "/api/v1/hubs/{hub}/lease/policy"];
-
 static DOCUMENT: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(super::document()).expect("the OpenAPI document is JSON"));
 
@@ -35,7 +31,7 @@ impl BodyShape {
     /// Call this after decoding the body, which bounds its depth.
     pub(super) fn check(&self, body: &[u8]) -> Result<(), Problem> {
         let route = self.route.as_ref().map_or("", MatchedPath::as_str);
-        if !body.contains(&b'[') || LENIENT_ROUTES.contains(&route) {
+        if !body.contains(&b'[') {
             return Ok(());
         }
         let operation = &DOCUMENT["paths"][route][self.method.as_str().to_ascii_lowercase()];

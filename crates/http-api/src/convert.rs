@@ -12,10 +12,11 @@ use engine::catalog::{HubView, Lease, Mode};
 use engine::event::{EventKind, FailureDetails, HistoryEvent as Event, Value, ValueKind};
 use engine::limits;
 use engine::partition::StatusName;
-use engine::partition::command::Moment;
+use engine::partition::callers::Request;
 use engine::partition::view::InstanceView;
-use engine::time::Timestamp;
-use node::hub::work_reports::WorkReport;
+use engine::time::{StoredTimestamp, Timestamp};
+pub(super) use node::lists::status;
+use node::reports::work_reports::WorkReport;
 use operations::admin::convert::{survive, time};
 use operations::admin::lease_views::ownership;
 use operations::admin::placement;
@@ -24,17 +25,6 @@ use runtime::observe::rfc3339;
 use serde_json::value::RawValue;
 
 use super::waiting::waiting_for;
-
-pub(super) fn status(name: StatusName) -> Status {
-    match name {
-        StatusName::Pending => Status::Pending,
-        StatusName::Running => Status::Running,
-        StatusName::Suspended => Status::Suspended,
-        StatusName::Completed => Status::Completed,
-        StatusName::Failed => Status::Failed,
-        StatusName::Terminated => Status::Terminated,
-    }
-}
 
 pub(super) fn status_name(status: Status) -> StatusName {
     match status {
@@ -84,7 +74,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
 /// The active, standby and recently rejected workers of a hub.
 pub(super) fn workers(report: WorkReport, lease: &Lease) -> Vec<HubWorkers> {
     let connected = report.workers.into_iter().map(|((site, app), connected)| {
-        let state = node::hub::workers::worker_state(lease, &site, &app);
+        let state = node::reports::workers::worker_state(lease, &site, &app);
         HubWorkers { site, app, connected, state }
     });
     let refused = report.refused.into_iter().map(|((site, app), _)| HubWorkers {
@@ -134,6 +124,7 @@ pub(super) fn instance(view: InstanceView, partitions: u32, statuses: &[ItemStat
         history_events: view.history_events,
         history_bytes: None,
         work_item: None,
+        activities: None,
         as_of: None,
     }
 }
@@ -189,8 +180,21 @@ pub(super) fn recorded(number: u64, stored: &engine::partition::view::RecordedEv
     if is_unread { HistoryEvent { kind: "EventUnread".to_owned(), ..shown } } else { shown }
 }
 
+/// The kind of the history event that names a caller.
+pub(super) const REQUEST: &str = "Request";
+
+pub(super) fn request(Request { at, caller, verb, name }: Request) -> api::EntityRequest {
+    let name = if name.is_empty() { verb } else { format!("{verb} {name}") };
+    api::EntityRequest { at: time(at.into()), caller, name }
+}
+
 /// Converts a history event. `number` is its position, starting at 1.
 pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
+    if let Some(request) = Request::of(&event) {
+        let api::EntityRequest { at, caller, name } = self::request(request);
+        let (kind, name, caller) = (REQUEST.to_owned(), Some(name), Some(caller));
+        return HistoryEvent { number, at, kind, name, caller, ..HistoryEvent::default() };
+    }
     let task = (event.event_id >= 0).then_some(event.event_id);
     // Orchestrators derive IDs from the turn's nanoseconds, and entity responses refer to those IDs.
     let is_turn = matches!(event.kind, Some(EventKind::OrchestratorStarted(_)));
@@ -214,7 +218,7 @@ fn json(text: Option<String>) -> Option<Box<RawValue>> {
     text.map(|text| stored_json(&text))
 }
 
-fn at(moment: Option<Moment>) -> Option<String> {
+fn at(moment: Option<StoredTimestamp>) -> Option<String> {
     moment.map(|moment| time(moment.into()))
 }
 

@@ -8,7 +8,16 @@ use engine::partition::search::Position;
 use node::lists::Place;
 use runtime::observe::codes;
 
+use super::App;
 use super::problem::Problem;
+
+/// Identifies a list of a hub. Its positions mean nothing after a resize.
+pub(super) async fn list(app: &App, hub: &str, name: String) -> String {
+    match app.hub(hub).await.ok().and_then(|it| it.transferred_as()) {
+        Some(id) => format!("{name} in hub {id}"),
+        None => name,
+    }
+}
 
 /// Encodes a position in the list identified by `list`.
 pub(super) fn write(list: &str, place: &str) -> String {

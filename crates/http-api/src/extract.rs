@@ -1,13 +1,11 @@
-//! Extracts and validates paths, queries, bodies and headers.
-//!
-//! Malformed input is rejected here, so handlers need no further syntax checks.
+//! Reads the parts of a request, and validates the ids, names, payloads and headers in them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::PathRejection;
-use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
+use axum::extract::{FromRequestParts, Path, Query};
 use engine::id::{EntityId, InstanceId};
 use engine::limits;
 use engine::partition::command::RequestId;
@@ -20,22 +18,9 @@ use runtime::observe::codes;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::adapter::{Call, FromCall};
 use super::admission::BodyReader;
-use super::body_shape::BodyShape;
 use super::problem::Problem;
-
-/// `{hub}` of a path, not validated.
-#[derive(Debug)]
-pub(super) struct HubPath(pub(super) String);
-
-impl<S: Send + Sync> FromRequestParts<S> for HubPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let mut values = path_values(parts, state).await?;
-        Ok(Self(values.remove("hub").unwrap_or_default()))
-    }
-}
 
 /// `{hub}` and `{id}` of a path.
 #[derive(Debug)]
@@ -44,41 +29,9 @@ pub(super) struct InstancePath {
     pub(super) id: InstanceId,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for InstancePath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let mut values = path_values(parts, state).await?;
-        let id = parse_id(&values.remove("id").unwrap_or_default())?;
-        Ok(Self { hub: values.remove("hub").unwrap_or_default(), id })
-    }
-}
-
-/// `{name}` of a path.
-#[derive(Debug)]
-pub(super) struct NamePath(pub(super) String);
-
-impl<S: Send + Sync> FromRequestParts<S> for NamePath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let mut values = path_values(parts, state).await?;
-        parse_name("name", &values.remove("name").unwrap_or_default()).map(Self)
-    }
-}
-
-/// `{number}` of a path.
-#[derive(Debug)]
-pub(super) struct NumberPath(pub(super) u64);
-
-impl<S: Send + Sync> FromRequestParts<S> for NumberPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let number = path_values(parts, state).await?.remove("number").unwrap_or_default().parse();
-        number.map(Self).map_err(|_| {
-            Problem::new(&codes::PARAMETER_INVALID, "the number in the path must be a non-negative integer")
-        })
+impl InstancePath {
+    pub(super) fn parse(hub: String, id: &str) -> Result<Self, Problem> {
+        Ok(Self { hub, id: parse_id(id)? })
     }
 }
 
@@ -93,25 +46,15 @@ pub(super) async fn path_values<S: Send + Sync>(
         .map_err(|rejection| Problem::new(&codes::PARAMETER_INVALID, rejection.body_text()))
 }
 
-/// Query parameters; unknown ones are refused by the types used here.
-#[derive(Debug)]
-pub(super) struct Params<T>(pub(super) T);
-
-impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let query = Query::from_request_parts(parts, state).await;
-        query
-            .map(|Query(values)| Self(values))
-            .map_err(|rejection| Problem::new(&codes::PARAMETER_INVALID, rejection.body_text()))
-    }
+/// Decodes a query. The types used here refuse unknown parameters.
+pub(super) fn decode_query<T: DeserializeOwned>(uri: &http::Uri) -> Result<T, Problem> {
+    let decoded = Query::try_from_uri(uri).map(|Query(values)| values);
+    decoded.map_err(|rejection| Problem::new(&codes::PARAMETER_INVALID, rejection.body_text()))
 }
 
 /// Splits a query into the decoded values of one parameter and the encoded rest.
 pub(super) fn take_parameter(uri: &http::Uri, name: &str) -> Result<(Vec<String>, String), Problem> {
-    let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
-        .map_err(|rejection| Problem::new(&codes::PARAMETER_INVALID, rejection.body_text()))?;
+    let pairs: Vec<(String, String)> = decode_query(uri)?;
     let (taken, rest): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|(key, _)| key == name);
     let rest = rest
         .iter()
@@ -119,58 +62,27 @@ pub(super) fn take_parameter(uri: &http::Uri, name: &str) -> Result<(Vec<String>
     Ok((taken.into_iter().map(|(_, value)| value).collect(), Vec::from_iter(rest).join("&")))
 }
 
-/// A JSON body.
-#[derive(Debug)]
-pub(super) struct Json<T>(pub(super) T);
-
-impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Problem> {
-        let shape = BodyShape::of(&request);
-        let Sent { is_json, bytes } = Sent::read(request).await?;
-        if !is_json {
-            return Err(not_json());
-        }
-        decode(&bytes, &shape).map(Self)
-    }
-}
-
-/// An optional JSON body. An empty body needs no content type.
-#[derive(Debug)]
-pub(super) struct OptionalJson<T>(pub(super) T);
-
-impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJson<T> {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Problem> {
-        let shape = BodyShape::of(&request);
-        let Sent { is_json, bytes } = Sent::read(request).await?;
-        match (bytes.is_empty(), is_json) {
-            (true, _) => Ok(Self(T::default())),
-            (false, true) => decode(&bytes, &shape).map(Self),
-            (false, false) => Err(not_json()),
-        }
-    }
-}
-
 /// Reads a body within its size, time and memory limits, then checks that the caller's credential is still valid.
-pub(super) async fn read(request: Request<Body>) -> Result<Bytes, Problem> {
+pub(super) async fn read(head: &Parts, body: Body) -> Result<Bytes, Problem> {
     // Bodies are never decompressed, so a small one cannot expand.
-    if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
+    if head.headers.get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         return Err(Problem::new(&codes::CONTENT_TYPE, "compressed bodies are not supported"));
     }
-    let credentials = request
-        .extensions()
-        .get::<Arc<ClientConnection>>()
-        .map(|it| (Arc::clone(it), request.headers().clone()));
-    let reader = request.extensions().get::<Arc<BodyReader>>().cloned();
+    let reader = head.extensions.get::<Arc<BodyReader>>();
     let reader = reader.ok_or_else(|| Problem::new(&codes::INTERNAL, "the route has no memory budget"))?;
-    let read = reader.read(request.into_body()).await;
-    if let Some((client, headers)) = credentials {
-        client.recheck(&headers).map_err(super::permits::auth_problem)?;
+    let read = reader.read(body).await;
+    if let Some(client) = head.extensions.get::<Arc<ClientConnection>>() {
+        client.recheck(&head.headers).map_err(super::adapter::permits::auth_problem)?;
     }
     read
+}
+
+/// Rejects any body except the placeholders that some clients always send.
+pub(super) async fn require_empty_body(head: &Parts, body: Body) -> Result<(), Problem> {
+    match read(head, body).await?.trim_ascii() {
+        b"" | b"{}" | b"null" => Ok(()),
+        _ => Err(Problem::new(&codes::BODY_INVALID, "this operation takes no body")),
+    }
 }
 
 /// Whether the content type is JSON.
@@ -178,52 +90,6 @@ pub(super) fn is_json(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     let essence = kind.split(';').next().unwrap_or("").trim().to_ascii_lowercase();
     essence == "application/json" || (essence.starts_with("application/") && essence.ends_with("+json"))
-}
-
-/// An optional body of arbitrary JSON, kept verbatim.
-#[derive(Debug)]
-pub(super) struct AnyJson(pub(super) Option<Box<RawValue>>);
-
-impl<S: Send + Sync> FromRequest<S> for AnyJson {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Problem> {
-        let Sent { is_json, bytes } = Sent::read(request).await?;
-        match (bytes.is_empty(), is_json) {
-            (true, _) => Ok(Self(None)),
-            (false, true) => read_json(&bytes).map(Some).map(Self),
-            (false, false) => Err(not_json()),
-        }
-    }
-}
-
-struct Sent {
-    is_json: bool,
-    bytes: Bytes,
-}
-
-impl Sent {
-    async fn read(request: Request<Body>) -> Result<Self, Problem> {
-        let is_json = is_json(request.headers());
-        Ok(Self { is_json, bytes: read(request).await? })
-    }
-}
-
-fn not_json() -> Problem {
-    Problem::new(&codes::CONTENT_TYPE, "Content-Type must be application/json")
-}
-
-/// Decodes an object. Rejects an array, which serde would accept as positional fields.
-fn decode<T: DeserializeOwned>(bytes: &[u8], shape: &BodyShape) -> Result<T, Problem> {
-    if bytes.trim_ascii_start().first() == Some(&b'[') {
-        return Err(Problem::new(&codes::BODY_INVALID, "the body must be a JSON object, not an array"));
-    }
-    let value = read_json(bytes)?;
-    shape.check(bytes).map(|()| value)
-}
-
-fn read_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(bytes).map_err(|error| Problem::new(&codes::BODY_INVALID, error.to_string()))
 }
 
 /// The `Idempotency-Key` of a request, if it has one.
@@ -247,10 +113,8 @@ pub(super) struct IdempotencyKey {
     pub(super) request: Option<RequestId>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+impl FromCall for IdempotencyKey {
+    fn from_call(Call { head: parts, .. }: Call) -> Result<Self, Problem> {
         let key = idempotency_key(&parts.headers)?;
         let about =
             || format!("{} {}", parts.method, parts.uri.path_and_query().map_or("", |it| it.as_str()));

@@ -18,8 +18,9 @@ use ingress::unread::Unread;
 use runtime::auth::PROBE_HEADER;
 use runtime::observe::codes::{self, Code};
 
+use super::adapter::permits;
 use super::problem::Problem;
-use super::{App, extract, functions, openapi, permits, ui};
+use super::{App, functions, ui};
 
 const ASK_A_MEMBER: &str = "Send the request to a current node of the cluster. `outlast explain OL-5017` says what to do with this one.";
 const PROBES: [&str; 3] = ["/healthz", "/readyz", "/readyz/hubs/{hub}"];
@@ -86,21 +87,6 @@ pub(super) async fn fail_fast(State(app): State<App>, request: Request, next: Ne
     }
 }
 
-/// Rejects a query or body that the handler would ignore, so a misplaced `dry_run` never runs for real.
-pub(super) async fn reject_unused_input(mut request: Request, next: Next) -> Result<Response, Problem> {
-    let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
-    let unused_input = openapi::unused_input(method_label(request.method()), route);
-    if unused_input.query && request.uri().query().is_some_and(|query| !query.is_empty()) {
-        return Err(Problem::new(&codes::PARAMETER_INVALID, "this operation takes no query"));
-    }
-    if unused_input.body {
-        let (head, body) = request.into_parts();
-        require_empty_body(Request::from_parts(head.clone(), body)).await?;
-        request = Request::from_parts(head, Body::empty());
-    }
-    Ok(next.run(request).await)
-}
-
 /// Applies admission control, and gives the request a reader for its body.
 pub(super) async fn limit(State(app): State<App>, mut request: Request, next: Next) -> Response {
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
@@ -132,14 +118,6 @@ fn check_announced_size(headers: &HeaderMap, limit: usize) -> Result<(), Problem
     let Some(length) = length.filter(|length| *length > tolerated) else { return Ok(()) };
     let detail = format!("the body is longer than http.body_bytes_max: {length} bytes exceed {limit}");
     Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail))
-}
-
-/// Rejects any body except the placeholders that some clients always send.
-pub(super) async fn require_empty_body(request: Request) -> Result<(), Problem> {
-    match extract::read(request).await?.trim_ascii() {
-        b"" | b"{}" | b"null" => Ok(()),
-        _ => Err(Problem::new(&codes::BODY_INVALID, "this operation takes no body")),
-    }
 }
 
 /// Makes large read responses wait for memory budget. `/metrics` is exempt, since it matters most under

@@ -1,14 +1,19 @@
 //! Selects the instances of a list, search or purge.
 
 use std::fmt;
+use std::sync::Arc;
 
 use api::{Instance, InstanceSort, Status};
 use engine::partition::StatusName;
-use engine::partition::search::{Attributes, Period, Search};
+use engine::partition::search::{Attributes, Period, Search, Values};
 use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
+use node::Hub;
+use node::lists::{Expression, Selection, Subject};
+use runtime::observe::codes;
 
 use super::convert::status_name;
+use super::problem::Problem;
 
 /// Selects instances of a hub.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -32,6 +37,8 @@ pub struct Filter {
     pub sort: InstanceSort,
     /// The remaining conditions.
     pub attributes: Attributes,
+    /// The value of `where`.
+    pub expression: Option<Arc<Expression>>,
 }
 
 /// Omits unset attributes. Cursors hash this text and must stay valid on older nodes.
@@ -52,6 +59,9 @@ impl fmt::Debug for Filter {
         }
         if self.sort != InstanceSort::Id {
             text.field("sort", &self.sort);
+        }
+        if let Some(expression) = &self.expression {
+            text.field("where", expression);
         }
         text.finish()
     }
@@ -138,6 +148,17 @@ impl Filter {
         if self.cause.is_some() { only_with_cause(search) } else { search }
     }
 
+    /// [`Self::search`] with the expression.
+    pub(super) fn selection(&self, hub: &Hub, action: Option<api::BulkAction>) -> Result<Selection, Problem> {
+        if self.expression.is_some() && hub.cluster_version() < Values::SINCE {
+            return Err(Problem::new(
+                &codes::NODES_OLDER,
+                format!("where needs cluster version {}", Values::SINCE),
+            ));
+        }
+        Ok(Selection { search: self.search(action), expression: self.expression.clone() })
+    }
+
     /// Whether an instance matches the status filter. `blocked` is set if it is stuck or held.
     pub fn includes(&self, status: Status, blocked: Option<StatusFilter>) -> bool {
         let is = |wanted: &StatusFilter| match wanted {
@@ -146,6 +167,15 @@ impl Filter {
         };
         self.statuses.is_empty() || self.statuses.iter().any(is)
     }
+}
+
+/// Parses the parameter `where`.
+pub(super) fn parse_expression<S: Subject>(
+    text: Option<&str>,
+    now: Timestamp,
+) -> Result<Option<Arc<Expression>>, Problem> {
+    let parsed = text.map(|text| Expression::parse::<S>(text, now).map(Arc::new)).transpose();
+    parsed.map_err(|why| Problem::new(&codes::PARAMETER_INVALID, format!("where: {why}")))
 }
 
 /// Narrows a search to failed, held and stuck instances.
@@ -161,6 +191,8 @@ pub struct Page {
     pub instances: Vec<Instance>,
     /// Position of the next page, or `None` on the last.
     pub next: Option<String>,
+    /// Set if the filter has an expression.
+    pub scan: Option<api::Scan>,
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! The HTTP server: `/api/v1`, the Durable Functions API, `/ui/`, `/metrics`, `/healthz` and `/readyz`.
 //!
-//! A request passes `guard` and `permits`, is parsed in `extract`, and reaches a handler, which returns a
-//! type of the `api` crate or a `Problem`. Handlers translate; `operations::admin` makes the decisions. Each
-//! handler module declares its routes once (see `route_table`).
+//! The `api` crate declares the admin operations. A request passes `guard` and `adapter`, and reaches a handler, which
+//! returns the declared response or a `Problem`. Handlers translate; `operations::admin` makes the decisions.
 
 mod access;
+mod adapter;
 mod admission;
 mod backup;
 mod body_shape;
@@ -27,11 +27,9 @@ mod links;
 mod listing;
 mod node_api;
 mod openapi;
-pub mod permits;
 mod problem;
 mod queued;
 mod recoveries;
-mod refusals;
 mod route_table;
 mod routes;
 mod schedules;
@@ -59,6 +57,7 @@ use axum::middleware::{from_fn, from_fn_with_state};
 use engine::catalog;
 use engine::catalog::AdminOp;
 use engine::id::InstanceId;
+use engine::partition::command::Command;
 use ingress::auth::ListenerAuth;
 use ingress::auth::refusals::RecentRefusals;
 use node::Node;
@@ -70,6 +69,7 @@ use runtime::config;
 use runtime::observe::codes;
 use runtime::observe::metrics::Metrics;
 
+pub use adapter::permits::PERMITS;
 pub use entities::{EntityFilter, EntityPage};
 pub use instance_filter::{Filter, Page, StatusFilter};
 pub use node_api::{Addresses, Answer, NodeApi};
@@ -93,6 +93,11 @@ tokio::task_local! {
     static CALLER: Principal;
 }
 
+/// Names the caller of the current request in a command.
+fn signed(command: Command) -> Command {
+    CALLER.try_with(Principal::clone).unwrap_or(Principal::Local).sign(command)
+}
+
 impl App {
     /// The running node. Fails while it is starting or stopping.
     fn node(&self) -> Result<&Arc<Node>, Problem> {
@@ -104,7 +109,7 @@ impl App {
         self.api.hub(name)
     }
 
-    /// Authorizes the caller. Every handler except probes and documentation must call this.
+    /// Authorizes the caller for more than the route's own permission, where the input calls for it.
     fn allow(&self, action: Action, resource: Resource<'_>) -> Result<(), Problem> {
         Ok(authorize(&self.caller()?, action, resource)?)
     }
@@ -130,7 +135,25 @@ impl App {
             let must_wait = !timeout.is_zero() && found.as_ref().is_some_and(|it| !it.status.is_final());
             return if must_wait { Err(admission::too_many_waiters()) } else { Ok(found) };
         };
-        let found = self.api.wait(hub, id, timeout);
+        self.while_authenticated(self.api.wait(hub, id, timeout)).await
+    }
+
+    /// How long a request waits.
+    fn wait_timeout(&self, query: &api::WaitQuery) -> Result<Duration, Problem> {
+        /// Largest `timeout` that parses.
+        const READABLE: Duration = Duration::from_secs(1_000_000);
+        let timeout = match &query.timeout {
+            Some(text) => admin::convert::parse_span("timeout", text, READABLE)?,
+            None => Duration::from_secs(30),
+        };
+        Ok(timeout.min(self.http.wait_max))
+    }
+
+    /// Ends a wait when the caller's credential does.
+    async fn while_authenticated<T>(
+        &self,
+        found: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
         let (Some(verifier), Principal::Known(known)) = (self.auth.verifier(), self.caller()?) else {
             return found.await;
         };
@@ -216,7 +239,6 @@ fn router_of(app: App) -> Router {
         .layer(from_fn_with_state(app.clone(), queued::middleware))
         .layer(from_fn_with_state(app.clone(), guard::fail_fast))
         .layer(from_fn(guard::response_budget))
-        .layer(from_fn(guard::reject_unused_input))
         .layer(from_fn_with_state(app.clone(), guard::limit))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app.clone());

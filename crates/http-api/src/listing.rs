@@ -4,7 +4,7 @@ use api::InstanceSort;
 use engine::id::InstanceId;
 use engine::partition::view::{InstanceView, Waiting};
 use node::Hub;
-use node::lists::{self, Detail};
+use node::lists::Detail;
 
 use super::instance_filter::{Filter, Page};
 use super::problem::Problem;
@@ -18,20 +18,20 @@ pub(super) async fn list(
     limit: usize,
 ) -> Result<Page, Problem> {
     let detail = if filter.values { Detail::Values } else { Detail::Bare };
-    let search = filter.search(None);
-    let (views, next) = match filter.sort {
+    let selection = filter.selection(hub, None)?;
+    let (views, next, scan) = match filter.sort {
         InstanceSort::Newest => {
             let from = cursor::newest_place(after.as_deref())?;
-            let page = lists::newest(hub, &search, detail, from, limit).await.map_err(unavailable)?;
-            (page.instances, page.next.as_ref().map(cursor::newest_text))
+            let found = selection.newest(hub, detail, from, limit).await.map_err(unavailable)?;
+            (found.items, found.next.as_ref().map(cursor::newest_text), found.scan)
         }
         InstanceSort::Id => {
             let from = cursor::list_place(after, InstanceId::parse)?;
-            let page = lists::search(hub, &search, detail, from, limit).await.map_err(unavailable)?;
-            (page.items.into_iter().map(|(_, view)| view).collect(), page.next.map(cursor::list_text))
+            let found = selection.by_id(hub, detail, from, limit).await.map_err(unavailable)?;
+            (found.items, found.next.map(cursor::list_text), found.scan)
         }
     };
-    Ok(Page { instances: to_api_all(hub, views).await, next })
+    Ok(Page { instances: to_api_all(hub, views).await, next, scan })
 }
 
 /// Converts instances, asking their partitions' leaders what their work waits for.

@@ -2,35 +2,22 @@
 
 use std::sync::Arc;
 
-use api::{QueuedWrite, QueuedWriteList, SCHEMA, WriteQueued};
-use axum::Json as JsonBody;
+use api::{ListQueued, QueuedWrite, QueuedWriteList, SCHEMA, WriteQueued};
+use axum::Json;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use engine::catalog::AdminOp;
 use http::{HeaderValue, StatusCode};
-use node::queued::{Ended, QueueError, QueueRequest, Queued, Receipt, Write, WriteStatus};
+use node::hub::queue_request::{QueueRequest, Receipt};
+use node::queued::{Ended, QueueError, Queued, Write, WriteStatus};
 use runtime::auth::{Action, Resource};
 use runtime::observe::{codes, rfc3339};
 
-use super::extract::NumberPath;
-use super::permits::Need;
+use super::adapter::{Call, route};
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes, route};
+use super::route_table::Route;
 use super::{App, functions};
-
-/// Describes the header in OpenAPI.
-#[cfg(test)]
-#[derive(Debug, utoipa::IntoParams)]
-#[into_params(parameter_in = Header)]
-pub(super) struct WhenUnreachable {
-    /// With `queue`, if the partition leader is unreachable, the node stores the write, returns 202 and sends
-    /// it later. An `Idempotency-Key` is remembered for ten minutes, so a write queued for longer is applied
-    /// twice if another attempt bypassed this node's queue.
-    #[param(rename = "Outlast-When-Unreachable", pattern = "^queue$")]
-    #[expect(dead_code, reason = "describes the header; `middleware` reads it")]
-    when_unreachable: Option<String>,
-}
 
 /// Middleware that lets the request's write be queued if the header asks for it.
 pub(super) async fn middleware(State(app): State<App>, request: Request, next: Next) -> Response {
@@ -54,7 +41,7 @@ pub(super) async fn middleware(State(app): State<App>, request: Request, next: N
             let body = WriteQueued { schema: SCHEMA, id: instance, queued: number };
             // Durable Functions clients expect their usual response.
             let mut response =
-                if is_ours { (StatusCode::ACCEPTED, JsonBody(body)).into_response() } else { response };
+                if is_ours { (StatusCode::ACCEPTED, Json(body)).into_response() } else { response };
             response.headers_mut().insert("outlast-queued", HeaderValue::from(number));
             response
         }
@@ -72,64 +59,39 @@ fn problem(error: &QueueError) -> Problem {
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Somewhere(Action::Read),
-        send => Need::Somewhere(Action::Administer),
-        drop_write => Need::Somewhere(Action::Administer),
-    }
+    vec![route(list), route(send), route(drop_write)]
 }
 
-/// Lists this node's pending and recent queued writes.
-///
-/// Only task hubs the caller may read are included.
-#[route(
-    get, path = "/api/v1/queued",
-    tag = "node", operation_id = "listQueued",
-    responses((status = 200, body = QueuedWriteList))
-)]
-async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
+async fn list(app: App, _: ListQueued) -> Result<QueuedWriteList, Problem> {
     let known = app.node()?.queued().list().into_iter();
     let may_see = |write: &Write| app.allow(Action::Read, Resource::Hub(&write.hub_name)).is_ok();
     let queued = known.filter(|(_, write, _)| may_see(write)).map(to_api).collect();
-    Ok(JsonBody(QueuedWriteList { schema: SCHEMA, queued }))
+    Ok(QueuedWriteList { schema: SCHEMA, queued })
 }
 
-/// Resends a queued write whose outcome is unknown.
-///
-/// Check first that it was not applied.
-#[route(
-    post, path = "/api/v1/queued/{number}/send",
-    tag = "node", operation_id = "sendQueued",
-    params(("number" = u64, Path)),
-    responses((status = 200, body = QueuedWrite))
-)]
 async fn send(
-    State(app): State<App>,
-    NumberPath(number): NumberPath,
-) -> Result<JsonBody<QueuedWrite>, Problem> {
-    decide(&app, number, (AdminOp::SendQueued, AdminOp::QueuedSent), Queued::send).await
+    app: App,
+    api::SendQueued { number }: api::SendQueued,
+    call: Call,
+) -> Result<QueuedWrite, Problem> {
+    decide(&app, &call, number, AdminOp::QueuedSent, Queued::send).await
 }
 
-/// Drops a queued write.
-#[route(
-    delete, path = "/api/v1/queued/{number}",
-    tag = "node", operation_id = "dropQueued",
-    params(("number" = u64, Path)),
-    responses((status = 200, body = QueuedWrite))
-)]
 async fn drop_write(
-    State(app): State<App>,
-    NumberPath(number): NumberPath,
-) -> Result<JsonBody<QueuedWrite>, Problem> {
-    decide(&app, number, (AdminOp::DropQueued, AdminOp::QueuedDropped), Queued::drop_write).await
+    app: App,
+    api::DropQueued { number }: api::DropQueued,
+    call: Call,
+) -> Result<QueuedWrite, Problem> {
+    decide(&app, &call, number, AdminOp::QueuedDropped, Queued::drop_write).await
 }
 
 async fn decide(
     app: &App,
+    call: &Call,
     number: u64,
-    (intent, outcome): (AdminOp, AdminOp),
+    outcome: AdminOp,
     how: fn(&Queued, u64) -> Result<bool, QueueError>,
-) -> Result<JsonBody<QueuedWrite>, Problem> {
+) -> Result<QueuedWrite, Problem> {
     let queued = app.node()?.queued();
     let missing =
         || Problem::new(&codes::QUEUED_NOT_FOUND, format!("this node has no pending queued write {number}"));
@@ -137,14 +99,14 @@ async fn decide(
     let Write { hub_name: hub, verb, instance, .. } = found()?.1;
     // Do not reveal the hub to a caller who cannot read it.
     app.allow(Action::Read, Resource::Hub(&hub)).map_err(|_| missing())?;
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    app.allow(Action::Repair, Resource::Hub(&hub))?;
     let what = format!("write {number}: {verb} {instance}");
-    app.note_or_log(intent, &hub, &what).await?;
+    call.audit_or_log(&hub, &what).await?;
     if !how(queued, number).map_err(|error| problem(&error))? {
         return Err(missing());
     }
     app.note_or_log(outcome, &hub, &what).await?;
-    found().map(to_api).map(JsonBody)
+    found().map(to_api)
 }
 
 fn to_api((number, write, status): (u64, Write, WriteStatus)) -> QueuedWrite {

@@ -1,5 +1,8 @@
-//! Derives the router, the OpenAPI paths and the permission table from one declaration per route.
+//! The routes of one API, from which its router, permission check and OpenAPI paths are derived.
 
+use std::sync::Arc;
+
+use api::Need;
 use axum::Router;
 use axum::extract::Request;
 use axum::handler::Handler;
@@ -7,45 +10,89 @@ use axum::response::Response;
 use axum::routing::on;
 use futures_util::future::BoxFuture;
 use http::Method;
-pub(super) use route_macros::route;
 #[cfg(test)]
-use {utoipa::Modify, utoipa::openapi::OpenApi, utoipa_axum::router::OpenApiRouter};
+use utoipa::{Modify, openapi::OpenApi};
 
 use super::App;
-use super::permits::Need;
 
-/// A handler with its OpenAPI entry, and the permission it requires.
+/// A handler with its permission and OpenAPI entry. `adapter::route` makes that of an admin operation.
 pub(super) struct Route {
-    /// Method and path template.
-    pub(super) endpoint: (&'static str, &'static str),
-    pub(super) handler: ErasedHandler,
+    pub(super) method: Method,
+    /// Path template.
+    pub(super) path: &'static str,
     pub(super) need: Need,
+    /// See [`api::Declaration::ends_instances`].
+    pub(super) ends_instances: bool,
+    pub(super) handler: ErasedHandler,
     #[cfg(test)]
-    pub(super) describe: fn(ErasedHandler) -> utoipa_axum::router::UtoipaMethodRouter<App>,
+    pub(super) describe: fn(&mut OpenApi),
 }
 
-/// Lists `handler => permission` pairs. Method and path come from the handler's `#[route]`.
-macro_rules! declare_routes {
-    ($($handler:ident => $need:expr),* $(,)?) => {
-        vec![$(
-            $crate::route_table::Route {
-                endpoint: route_macros::endpoint!($handler),
-                handler: $crate::route_table::ErasedHandler(|request, app| {
-                    axum::handler::Handler::call($handler, request, app)
-                }),
-                need: $need,
+impl Route {
+    pub(super) fn new(method: &str, path: &'static str, need: Need, handler: ErasedHandler) -> Self {
+        Self {
+            method: method.to_ascii_uppercase().parse().expect("routes use standard methods"),
+            path,
+            need,
+            ends_instances: false,
+            handler,
+            #[cfg(test)]
+            describe: |_| (),
+        }
+    }
+}
+
+/// Defines `endpoints()`: routes whose format others have fixed, such as probes and the Durable Functions API.
+///
+/// Their handlers are axum's. `(ends_instances)` after a path sets that field. What follows `need` are arguments of
+/// `utoipa::path`, which only the test that writes the OpenAPI documents compiles.
+macro_rules! endpoints {
+    ($(
+        $(#[$($doc:tt)*])*
+        $handler:ident = $method:ident $path:literal $(($flag:ident))? {
+            need: $need:expr,
+            $($description:tt)*
+        }
+    )*) => {
+        pub(super) fn endpoints() -> Vec<$crate::route_table::Route> {
+            use $crate::route_table::{ErasedHandler, Route};
+            vec![$({
                 #[cfg(test)]
-                describe: |$handler| utoipa_axum::routes!($handler),
-            }
-        ),*]
+                $(#[$($doc)*])*
+                #[utoipa::path($method, path = $path, $($description)*)]
+                #[expect(dead_code, reason = "carries the OpenAPI entry")]
+                fn described() {}
+
+                #[cfg(test)]
+                #[derive(utoipa::OpenApi)]
+                #[openapi(paths(described))]
+                struct Entry;
+
+                let handler = ErasedHandler::new(|request, app| axum::handler::Handler::call($handler, request, app));
+                Route {
+                    $($flag: true,)?
+                    #[cfg(test)]
+                    describe: |document| document.merge(<Entry as utoipa::OpenApi>::openapi()),
+                    ..Route::new(stringify!($method), $path, $need, handler)
+                }
+            }),*]
+        }
     };
 }
-pub(super) use declare_routes;
+pub(super) use endpoints;
 
 /// Gives all handlers one type. Otherwise rustc compiles axum's service stack once per route, and proves again for
 /// each of its functions that the handler's future is `Send`.
-#[derive(Clone, Copy)]
-pub(super) struct ErasedHandler(pub(super) fn(Request, App) -> BoxFuture<'static, Response>);
+#[derive(Clone)]
+pub(super) struct ErasedHandler(Arc<dyn Fn(Request, App) -> BoxFuture<'static, Response> + Send + Sync>);
+
+impl ErasedHandler {
+    pub(super) fn new(
+        handler: impl Fn(Request, App) -> BoxFuture<'static, Response> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(handler))
+    }
+}
 
 impl Handler<(), App> for ErasedHandler {
     type Future = BoxFuture<'static, Response>;
@@ -58,35 +105,26 @@ impl Handler<(), App> for ErasedHandler {
 /// The routes of one API.
 pub(super) struct RouteTable {
     pub(super) router: Router<App>,
-    /// Method, path template and required permission, in declaration order.
-    pub(super) permits: Vec<(&'static str, String, Need)>,
-    #[cfg(test)]
-    routes: Vec<Route>,
+    /// In the order of their registration.
+    pub(super) routes: Vec<Route>,
 }
 
 impl RouteTable {
     pub(super) fn new(modules: impl IntoIterator<Item = Vec<Route>>) -> Self {
         let routes: Vec<Route> = modules.into_iter().flatten().collect();
-        let (mut router, mut permits) = (Router::new(), Vec::new());
-        for route in &routes {
-            let (method, path) = route.endpoint;
-            let filter = method.parse::<Method>().ok().and_then(|it| it.try_into().ok());
-            router = router.route(path, on(filter.expect("routes use standard methods"), route.handler));
-            permits.push((method, path.to_owned(), route.need));
-        }
-        Self {
-            router,
-            permits,
-            #[cfg(test)]
-            routes,
-        }
+        let router = routes.iter().fold(Router::new(), |router, route| {
+            let filter = route.method.clone().try_into().expect("routes use standard methods");
+            router.route(route.path, on(filter, route.handler.clone()))
+        });
+        Self { router, routes }
     }
 
     /// Adds the routes and their schemas to `document`, then applies the modifiers.
     #[cfg(test)]
     pub(super) fn describe(&self, mut document: OpenApi, modifiers: &[&dyn Modify]) -> OpenApi {
-        let entries = self.routes.iter().map(|route| (route.describe)(route.handler));
-        document.merge(entries.fold(OpenApiRouter::<App>::new(), OpenApiRouter::routes).into_openapi());
+        for route in &self.routes {
+            (route.describe)(&mut document);
+        }
         for modifier in modifiers {
             modifier.modify(&mut document);
         }

@@ -23,7 +23,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use ingress::auth::{ClientConnection, ListenerAuth};
 use ingress::unread::{ResponseBudget, Unread};
-use runtime::accept::{Callers, accept};
+use runtime::accept::{ListenerKind, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -75,7 +75,7 @@ async fn listen(listener: TcpListener, router: Router, auth: ListenerAuth, stop:
             biased;
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
-            (stream, permit) = accept(&listener, &permits, Callers::Http) => {
+            (stream, permit) = accept(&listener, &permits, ListenerKind::Http) => {
                 let router = TowerToHyperService::new(router.clone());
                 connections.spawn(admit((stream, permit), room.share(), router, auth.clone(), closed.clone()));
             }
@@ -265,7 +265,8 @@ mod tests {
         let mut stream =
             TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
         stream.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.expect("it reads");
-        let accepted = accept(&listener, &Arc::new(Semaphore::new(SPARE_CONNECTIONS)), Callers::Http).await;
+        let accepted =
+            accept(&listener, &Arc::new(Semaphore::new(SPARE_CONNECTIONS)), ListenerKind::Http).await;
         let (unread, router) =
             (ResponseBudget::new(SHORT_BYTES_MAX).share(), TowerToHyperService::new(Router::new()));
         let (_closing, closed) = watch::channel(false);

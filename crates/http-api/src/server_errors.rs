@@ -49,7 +49,7 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         | HubError::Unplaceable(..)
         | HubError::Descriptors(..)
         | HubError::VolatileMemory(..) => &codes::HUB_NOT_PLACEABLE,
-        HubError::Barred(refusal) => barred(*refusal),
+        HubError::Barred(refusal) | HubError::AfterBackup(_, refusal) => barred(*refusal),
         HubError::Unavailable(inner) => return unavailable(inner.clone()),
         HubError::Open(..) if error.is_out_of_space() => &codes::DISK_FULL,
         HubError::Open(..) => &codes::PARTITION_HALTED,

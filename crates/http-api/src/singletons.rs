@@ -1,23 +1,17 @@
 //! Handlers for singletons: named, expiring locks with fencing tokens.
 
-use api::{NewHolder, ReleaseSingletonQuery, SCHEMA, Singleton};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{ReleaseSingleton, SCHEMA, ShowSingleton, Singleton};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, HoldSingleton};
 use engine::partition::singletons;
-use http::StatusCode;
 use operations::admin::convert::time;
-use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use super::App;
-use super::extract::{IdempotencyKey, InstancePath, Json, Params, parse_root_id};
-use super::permits::Need;
+use super::adapter::route;
+use super::extract::{IdempotencyKey, InstancePath, parse_root_id};
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use super::routes::actions::Idempotency;
+use super::route_table::Route;
 
 /// Longest hold without a renewal.
 const SECONDS_MAX: u32 = 24 * 60 * 60;
@@ -38,46 +32,24 @@ pub(super) fn checked(holder: String, code: &'static codes::Code) -> Result<Stri
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        show => Need::Hub(Action::Read),
-        hold => Need::Hub(Action::Write),
-        release => Need::Hub(Action::Write),
-    }
+    vec![route(show), route(hold), route(release)]
 }
 
-/// Returns the holder of a singleton.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/singletons/{id}",
-    tag = "singletons", operation_id = "showSingleton",
-    params(("hub" = String, Path), ("id" = String, Path)),
-    responses((status = 200, body = Singleton))
-)]
-async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&path.hub))?;
+async fn show(app: App, ShowSingleton { hub, id }: ShowSingleton) -> Result<Singleton, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     parse_root_id(path.id.as_str())?;
     let name = path.id.as_str().to_owned();
     let held = holder_of(&app, &path.hub, &path.id).await?;
     let not_held = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
-    held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(not_held)
+    held.map(|held| to_api(name.clone(), held)).ok_or_else(not_held)
 }
 
-/// Acquires or renews a singleton.
-///
-/// Renew it well before it expires.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/singletons/{id}",
-    tag = "singletons", operation_id = "holdSingleton",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
-    request_body = NewHolder,
-    responses((status = 200, body = Singleton))
-)]
 async fn hold(
-    State(app): State<App>,
-    path: InstancePath,
+    app: App,
+    api::HoldSingleton { hub, id, body: new }: api::HoldSingleton,
     repeat: IdempotencyKey,
-    Json(new): Json<NewHolder>,
-) -> Result<JsonBody<Singleton>, Problem> {
-    app.allow(Action::Write, Resource::Hub(&path.hub))?;
+) -> Result<Singleton, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     parse_root_id(path.id.as_str())?;
     check_seconds(new.seconds)?;
     let (name, holder) = (path.id.as_str().to_owned(), checked(new.holder, &codes::BODY_INVALID)?);
@@ -90,7 +62,7 @@ async fn hold(
     app.api.submit(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
     // Read back the holder, since a concurrent request may have won.
     match holder_of(&app, &path.hub, &path.id).await.map_err(Problem::after_change)? {
-        Some(held) if held.holder == holder => Ok(JsonBody(to_api(name, held))),
+        Some(held) if held.holder == holder => Ok(to_api(name, held)),
         Some(held) => {
             let until = time(held.until.into());
             let detail = format!("{:?} holds {name:?} until {until}", held.holder);
@@ -100,20 +72,12 @@ async fn hold(
     }
 }
 
-/// Releases a singleton before it expires.
-#[route(
-    delete, path = "/api/v1/hubs/{hub}/singletons/{id}",
-    tag = "singletons", operation_id = "releaseSingleton",
-    params(("hub" = String, Path), ("id" = String, Path), ReleaseSingletonQuery),
-    responses((status = 204, description = "The named holder no longer holds the singleton"))
-)]
 async fn release(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(who): Params<ReleaseSingletonQuery>,
+    app: App,
+    ReleaseSingleton { hub, id, query: who }: ReleaseSingleton,
     repeat: IdempotencyKey,
-) -> Result<StatusCode, Problem> {
-    app.allow(Action::Write, Resource::Hub(&path.hub))?;
+) -> Result<(), Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     parse_root_id(path.id.as_str())?;
     let command = HoldSingleton {
         name: path.id.as_str().to_owned(),
@@ -122,7 +86,7 @@ async fn release(
         seconds: 0,
     };
     app.api.submit(path.hub, path.id, Command::HoldSingleton(command)).await?;
-    Ok(StatusCode::NO_CONTENT)
+    Ok(())
 }
 
 fn to_api(name: String, held: singletons::Singleton) -> Singleton {

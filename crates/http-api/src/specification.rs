@@ -4,11 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use api::{ApplyRequest, BreakLockRequest, ChangePlan, LockBroken, NewHub, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{ApplySpecification, BreakLockRequest, ChangePlan, LockBroken, NewHub, SCHEMA};
 use engine::catalog::{
-    AdminOp, ApplyPlan, Audited, BreakLock, Command, CreateHub, Lock, Reply, SetReplication,
+    ActivityLimit, AdminOp, ApplyPlan, Audited, BreakLock, Command, CreateHub, Lock, Reply, SetReplication,
 };
 use engine::id::NodeId;
 use engine::time::Timestamp;
@@ -16,47 +14,38 @@ use node::catalog::access::{audit_event, audited, barred};
 use node::catalog::layout::Layout;
 use node::leases::status::LeaseStatus;
 use operations::admin::planner::{self, Step};
+use operations::admin::{retention, subscriptions};
 use operations::{hosting, recovery, upgrade};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
-use super::extract::Json;
-use super::permits::Need;
+use super::adapter::route;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes, route};
+use super::route_table::Route;
 use super::{App, backup};
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        apply => Need::Node(Action::Administer),
-        break_lock => Need::Node(Action::Recover),
-    }
+    vec![route(apply), route(break_lock)]
 }
 
-/// Plans the changes needed to reach a specification.
-///
-/// Given a plan ID, applies exactly that plan or nothing.
-#[route(
-    post, path = "/api/v1/cluster/apply",
-    tag = "cluster", operation_id = "applySpecification",
-    request_body = ApplyRequest,
-    responses((status = 200, body = ChangePlan))
-)]
 async fn apply(
-    State(app): State<App>,
-    Json(new): Json<ApplyRequest>,
-) -> Result<JsonBody<ChangePlan>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.node()?.layout().await?;
+    app: App,
+    ApplySpecification { body: new }: ApplySpecification,
+) -> Result<ChangePlan, Problem> {
+    let layout = app.node()?.layouts().read().await?;
     let mut steps = planner::plan(&app, &layout, &new.specification).await?;
     let policies = recovery::plan_policies(&layout.hubs, &new.specification)?;
     if new.plan.is_some() && !policies.is_empty() {
         app.allow(Action::Recover, Resource::Node)?;
     }
-    // In cluster version 5, a new approval rule would already cover the steps after it.
+    // The order of the steps is part of the plan's ID.
     let settings = steps.pop_if(|(_, commands)| matches!(commands[..], [Command::SetClusterSettings(_)]));
-    steps.extend(policies.into_iter().chain(settings));
+    steps.extend(retention::plan(&layout.hubs, &new.specification)?);
+    let webhooks = subscriptions::plan(app.node()?.config(), &layout.hubs, &new.specification)?;
+    steps.extend(webhooks.iter().cloned().chain(policies).chain(settings));
+    let after_backup = Vec::from_iter(steps.extract_if(.., |step| needs_backup(step)));
     steps.extend(backup::plan_specification(&app, &layout, &new.specification).await?);
+    steps.extend(after_backup);
     if !new.specification.services.is_empty() {
         // Even an empty plan needs the role, since it confirms secret values.
         app.allow(Action::Deploy, Resource::Node)?;
@@ -76,13 +65,10 @@ async fn apply(
         let freezes = Box::pin(backup::upload_last_writes(&app, &layout, &steps)).await?;
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
-        let reply = Box::pin(app.node()?.apply_plan(plan)).await;
-        for freeze in freezes {
-            freeze.end(app.node()?).await;
-        }
+        let reply = app.node()?.last_uploads().apply_plan(plan, freezes).await;
         if !matches!(reply, Ok(Reply::Refused(_))) {
             for location in &locations {
-                app.backup()?.stores().activate_backup(location).await;
+                app.backup()?.setup.activate_backup(location).await;
             }
         }
         match reply? {
@@ -97,11 +83,17 @@ async fn apply(
             _ => (planned.plan, planned.applied) = (given, true),
         }
         if !locations.is_empty() {
-            planned.warnings.extend(app.backup()?.stores().end_encryption(&locations, &by).await);
+            planned.warnings.extend(app.backup()?.setup.end_encryption(&locations, &by).await);
         }
         planned.warnings.extend(backup::record_departures(&app, &departures).await?);
+        planned.warnings.extend(subscriptions::await_planned(app.node()?, &webhooks).await);
     }
-    Ok(JsonBody(planned))
+    Ok(planned)
+}
+
+/// Whether a step makes an activity wait for a backup, which the same plan may enable.
+fn needs_backup((_, commands): &Step) -> bool {
+    matches!(&commands[..], [Command::SetLimits(set)] if set.activity.iter().any(ActivityLimit::after_backup))
 }
 
 /// Attributes each command to the caller, preceded by an audit event for the plan.
@@ -113,25 +105,15 @@ fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
     [begun].into_iter().chain(commands).map(step).collect()
 }
 
-/// Breaks the change lock in an emergency.
-///
-/// Status shows a warning until a plan locks or unlocks the cluster.
-#[route(
-    post, path = "/api/v1/cluster/break-lock",
-    tag = "cluster", operation_id = "breakLock",
-    request_body = BreakLockRequest,
-    responses((status = 200, body = LockBroken))
-)]
 async fn break_lock(
-    State(app): State<App>,
-    Json(BreakLockRequest { reason }): Json<BreakLockRequest>,
-) -> Result<JsonBody<LockBroken>, Problem> {
-    app.allow(Action::Recover, Resource::Node)?;
+    app: App,
+    api::BreakLock { body: BreakLockRequest { reason } }: api::BreakLock,
+) -> Result<LockBroken, Problem> {
     if !(1..=1_000).contains(&reason.chars().count()) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason must be 1 to 1000 characters"));
     }
-    if app.node()?.layout().await?.cluster_settings.lock() != Lock::Locked {
-        return Ok(JsonBody(LockBroken { schema: SCHEMA, changed: false }));
+    if app.node()?.layouts().read().await?.cluster_settings.lock() != Lock::Locked {
+        return Ok(LockBroken { schema: SCHEMA, changed: false });
     }
     let by = app.caller()?.name().to_owned();
     match app
@@ -142,7 +124,7 @@ async fn break_lock(
         Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
         _ => {
             tracing::warn!(code = codes::LOCK_BROKEN.id, by, reason, "the cluster's lock was broken");
-            Ok(JsonBody(LockBroken { schema: SCHEMA, changed: true }))
+            Ok(LockBroken { schema: SCHEMA, changed: true })
         }
     }
 }

@@ -5,12 +5,11 @@
 use std::time::Duration;
 
 use api::AsOf;
-use axum::extract::FromRequestParts;
-use http::request::Parts;
 use operations::admin::convert::{parse_span, time};
 use partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
 use runtime::observe::codes;
 
+use super::adapter::{Call, FromCall};
 use super::problem::Problem;
 use super::{Answer, App};
 
@@ -29,22 +28,6 @@ fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
     }
 }
 
-/// Describes the header in OpenAPI.
-#[cfg(test)]
-#[derive(Debug, utoipa::IntoParams)]
-#[into_params(parameter_in = Header)]
-pub(super) struct AgeMax {
-    /// Read from the node's local replica without contacting the leader. The value is the maximum staleness,
-    /// such as `30s`, or `any`. The response reports the actual staleness in `as_of`.
-    #[param(
-        rename = "Outlast-Age-Max",
-        example = "30s",
-        pattern = "^(any|[0-9]{1,5}([0-9]?(ms|s)?|[.][0-9]{1,3}s?))$"
-    )]
-    #[expect(dead_code, reason = "describes the header; `ReadMode` reads it")]
-    age_max: Option<String>,
-}
-
 /// The consistency that a caller requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadMode {
@@ -54,11 +37,9 @@ pub(super) enum ReadMode {
     Local(Option<Duration>),
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for ReadMode {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        let Some(value) = parts.headers.get(AGE_MAX) else { return Ok(Self::Leader) };
+impl FromCall for ReadMode {
+    fn from_call(call: Call) -> Result<Self, Problem> {
+        let Some(value) = call.head.headers.get(AGE_MAX) else { return Ok(Self::Leader) };
         match value.to_str().unwrap_or("") {
             "any" => Ok(Self::Local(None)),
             text => Ok(Self::Local(Some(parse_span("Outlast-Age-Max", text, AGE_READABLE)?))),

@@ -1,165 +1,78 @@
 //! Handlers for rolling upgrades and for the hold on the cluster version.
 
 use api::{
-    ClusterUpgradeRequest, RollingUpgrade, ServiceUpgradeRequest, UpgradeActionRequest, UpgradeStatus,
-    UpgradeStep, UpgradeStepQuery,
+    ControlServiceUpgrade, ControlUpgrade, FinalizeUpgrade, HoldUpgrade, NextUpgradeStep, RollingUpgrade,
+    ShowRollingUpgrade, ShowUpgrade, UpgradeCluster, UpgradeService, UpgradeStatus, UpgradeStep,
 };
-use axum::Json as JsonBody;
-use axum::extract::State;
-use operations::upgrade::{self};
-use runtime::auth::{Action, Resource};
+use operations::upgrade;
 
 use super::App;
-use super::extract::{Json, NumberPath, Params};
-use super::permits::Need;
+use super::adapter::route;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes, route};
-use super::services::ServicePath;
+use super::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        show => Need::Node(Action::Read),
-        hold => Need::Node(Action::Administer),
-        finalize => Need::Node(Action::Administer),
-        upgrade_cluster => Need::Node(Action::Administer),
-        upgrade_service => Need::Node(Action::Deploy),
-        show_rolling => Need::Node(Action::Read),
-        intervene => Need::Node(Action::Administer),
-        intervene_in_service => Need::Node(Action::Deploy),
-        next_step => Need::Node(Action::Read),
-    }
+    vec![
+        route(show),
+        route(hold),
+        route(finalize),
+        route(upgrade_cluster),
+        route(upgrade_service),
+        route(show_rolling),
+        route(intervene),
+        route(intervene_in_service),
+        route(next_step),
+    ]
 }
 
-/// Returns the cluster version, whatever keeps it from rising, and recent rolling upgrades.
-#[route(
-    get, path = "/api/v1/upgrade",
-    tag = "cluster", operation_id = "showUpgrade",
-    responses((status = 200, body = UpgradeStatus))
-)]
-async fn show(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::status(app.node()?)).await?))
+async fn show(app: App, _: ShowUpgrade) -> Result<UpgradeStatus, Problem> {
+    Ok(Box::pin(upgrade::status(app.node()?)).await?)
 }
 
-/// Keeps the cluster version from rising, so that nodes can still be rolled back.
-#[route(
-    post, path = "/api/v1/upgrade/hold",
-    tag = "cluster", operation_id = "holdUpgrade",
-    responses((status = 200, body = UpgradeStatus))
-)]
-async fn hold(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    app.node()?.hold_upgrade(app.caller()?.name()).await?;
-    show(State(app)).await.map_err(Problem::after_change)
+async fn hold(app: App, _: HoldUpgrade) -> Result<UpgradeStatus, Problem> {
+    app.node()?.upgrade().hold(app.caller()?.name()).await?;
+    show(app, ShowUpgrade {}).await.map_err(Problem::after_change)
 }
 
-/// Lets the cluster version rise once every node supports it, which ends rollback.
-#[route(
-    post, path = "/api/v1/upgrade/finalize",
-    tag = "cluster", operation_id = "finalizeUpgrade",
-    responses((status = 200, body = UpgradeStatus))
-)]
-async fn finalize(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::finalize(app.node()?, app.caller()?.name())).await?))
+async fn finalize(app: App, _: FinalizeUpgrade) -> Result<UpgradeStatus, Problem> {
+    Ok(Box::pin(upgrade::finalize(app.node()?, app.caller()?.name())).await?)
 }
 
-/// Starts a rolling upgrade of Outlast, one upgrade domain at a time.
-#[route(
-    post, path = "/api/v1/cluster/upgrade",
-    tag = "cluster", operation_id = "upgradeCluster",
-    request_body = ClusterUpgradeRequest,
-    responses((status = 200, body = RollingUpgrade))
-)]
 async fn upgrade_cluster(
-    State(app): State<App>,
-    Json(request): Json<ClusterUpgradeRequest>,
-) -> Result<JsonBody<RollingUpgrade>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::upgrade_cluster(app.node()?, request, app.caller()?.name())).await?))
+    app: App,
+    UpgradeCluster { body: request }: UpgradeCluster,
+) -> Result<RollingUpgrade, Problem> {
+    Ok(Box::pin(upgrade::upgrade_cluster(app.node()?, request, app.caller()?.name())).await?)
 }
 
-/// Starts a rolling upgrade of a hosted service, one upgrade domain at a time.
-#[route(
-    post, path = "/api/v1/services/{service}/upgrade",
-    tag = "cluster", operation_id = "upgradeService",
-    params(("service" = String, Path)),
-    request_body = ServiceUpgradeRequest,
-    responses((status = 200, body = RollingUpgrade))
-)]
 async fn upgrade_service(
-    State(app): State<App>,
-    ServicePath(service): ServicePath,
-    Json(request): Json<ServiceUpgradeRequest>,
-) -> Result<JsonBody<RollingUpgrade>, Problem> {
-    app.allow(Action::Deploy, Resource::Node)?;
-    Ok(JsonBody(
-        Box::pin(upgrade::upgrade_service(app.node()?, &service, &request, app.caller()?.name())).await?,
-    ))
+    app: App,
+    UpgradeService { service, body: request }: UpgradeService,
+) -> Result<RollingUpgrade, Problem> {
+    Ok(Box::pin(upgrade::upgrade_service(app.node()?, &service, &request, app.caller()?.name())).await?)
 }
 
-/// Returns one rolling upgrade.
-#[route(
-    get, path = "/api/v1/upgrades/{number}",
-    tag = "cluster", operation_id = "showRollingUpgrade",
-    params(("number" = u32, Path)),
-    responses((status = 200, body = RollingUpgrade))
-)]
 async fn show_rolling(
-    State(app): State<App>,
-    NumberPath(id): NumberPath,
-) -> Result<JsonBody<RollingUpgrade>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::show(app.node()?, id)).await?))
+    app: App,
+    ShowRollingUpgrade { number: id }: ShowRollingUpgrade,
+) -> Result<RollingUpgrade, Problem> {
+    Ok(Box::pin(upgrade::show(app.node()?, id.into())).await?)
 }
 
-/// Pauses, resumes, rolls back or aborts an upgrade.
-///
-/// Without an id, that is the one in progress, or the latest if no other could be meant.
-#[route(
-    post, path = "/api/v1/upgrade/actions",
-    tag = "cluster", operation_id = "controlUpgrade",
-    request_body = UpgradeActionRequest,
-    responses((status = 200, body = RollingUpgrade))
-)]
 async fn intervene(
-    State(app): State<App>,
-    Json(request): Json<UpgradeActionRequest>,
-) -> Result<JsonBody<RollingUpgrade>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::intervene(app.node()?, None, &request, app.caller()?.name())).await?))
+    app: App,
+    ControlUpgrade { body: request }: ControlUpgrade,
+) -> Result<RollingUpgrade, Problem> {
+    Ok(Box::pin(upgrade::intervene(app.node()?, None, &request, app.caller()?.name())).await?)
 }
 
-/// Pauses, resumes, rolls back or aborts the last upgrade of a service.
-#[route(
-    post, path = "/api/v1/services/{service}/upgrade/actions",
-    tag = "cluster", operation_id = "controlServiceUpgrade",
-    params(("service" = String, Path)),
-    request_body = UpgradeActionRequest,
-    responses((status = 200, body = RollingUpgrade))
-)]
 async fn intervene_in_service(
-    State(app): State<App>,
-    ServicePath(service): ServicePath,
-    Json(request): Json<UpgradeActionRequest>,
-) -> Result<JsonBody<RollingUpgrade>, Problem> {
-    app.allow(Action::Deploy, Resource::Node)?;
-    Ok(JsonBody(
-        Box::pin(upgrade::intervene(app.node()?, Some(&service), &request, app.caller()?.name())).await?,
-    ))
+    app: App,
+    ControlServiceUpgrade { service, body: request }: ControlServiceUpgrade,
+) -> Result<RollingUpgrade, Problem> {
+    Ok(Box::pin(upgrade::intervene(app.node()?, Some(&service), &request, app.caller()?.name())).await?)
 }
 
-/// Returns the nodes that an external manager may restart now.
-#[route(
-    get, path = "/api/v1/upgrade/next",
-    tag = "cluster", operation_id = "nextUpgradeStep",
-    params(UpgradeStepQuery),
-    responses((status = 200, body = UpgradeStep))
-)]
-async fn next_step(
-    State(app): State<App>,
-    Params(query): Params<UpgradeStepQuery>,
-) -> Result<JsonBody<UpgradeStep>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::next_step(app.node()?, &query)).await?))
+async fn next_step(app: App, NextUpgradeStep { query }: NextUpgradeStep) -> Result<UpgradeStep, Problem> {
+    Ok(Box::pin(upgrade::next_step(app.node()?, &query)).await?)
 }

@@ -1,7 +1,7 @@
 //! Explains what an instance is waiting for, so that an operator knows what to do next.
 
 use api::{WaitingFor, WaitingKind};
-use engine::catalog::Party;
+use engine::catalog::LeaseOwner;
 use engine::partition::view::{InstanceView, OpenTasks, Waiting};
 use operations::admin::convert::time;
 use partition::dispatch::{ItemStatus, Kind, Stage};
@@ -52,6 +52,9 @@ fn worker(status: &ItemStatus) -> (String, Option<&'static str>) {
         Stage::Limited => {
             (format!("the concurrency or rate limit of {of}"), Some(codes::ACTIVITY_LIMITED.id))
         }
+        Stage::Backup => {
+            (format!("the backup of the step that scheduled {of}"), Some(codes::AWAITING_BACKUP.id))
+        }
         Stage::Isolation => {
             let detail =
                 format!("an isolated attempt of {of}, because workers disconnected while running it");
@@ -80,17 +83,17 @@ fn worker(status: &ItemStatus) -> (String, Option<&'static str>) {
 }
 
 /// Also mentions connected workers that are on standby or lack a grant.
-fn no_worker(of: &str, ItemStatus { whose, standing_by, .. }: &ItemStatus) -> String {
-    if whose.trusted.is_some() && *standing_by > 0 {
+fn no_worker(of: &str, ItemStatus { worker_filter, standing_by, .. }: &ItemStatus) -> String {
+    if worker_filter.trusted.is_some() && *standing_by > 0 {
         let grant = "it may run at another site, but `outlast lease grant` does not cover";
         return format!("a worker for {of}; {grant} any of the {standing_by} connected");
     }
     let name = |name: &Option<String>| name.clone().unwrap_or_default();
-    let (site, app) = (name(&whose.site), name(&whose.app));
+    let (site, app) = (name(&worker_filter.site), name(&worker_filter.app));
     if site.is_empty() && app.is_empty() {
         return format!("a worker for {of}; none is connected");
     }
-    let owner = Party { site: &site, app: &app };
+    let owner = LeaseOwner { site: &site, app: &app };
     match standing_by {
         0 => format!("a worker for {of}; the task hub is owned by {owner}, which has none connected"),
         1 => format!(
@@ -127,18 +130,18 @@ fn tasks(open: &OpenTasks) -> String {
 mod tests {
     use std::time::Duration;
 
-    use partition::dispatch::Whose;
+    use partition::dispatch::WorkerFilter;
 
     use super::*;
 
     fn standing(stage: Stage, abandoned: u32) -> ItemStatus {
         let (name, version) = ("pay".to_owned(), "2".to_owned());
-        let (owner, standing_by) = (Whose::default(), 0);
+        let (owner, standing_by) = (WorkerFilter::default(), 0);
         ItemStatus {
             kind: Kind::Activity,
             name,
             version,
-            whose: owner,
+            worker_filter: owner,
             standing_by,
             stage,
             given_back: abandoned,
@@ -165,9 +168,12 @@ mod tests {
             (detail.as_str(), code),
             ("a worker for activity \"pay\" \"2\"; none is connected", Some("OL-3005"))
         );
-        let owner = Whose::from(Party { site: "west", app: "shop" });
-        let owned =
-            |standing_by| ItemStatus { whose: owner.clone(), standing_by, ..standing(Stage::NoWorker, 0) };
+        let owner = WorkerFilter::from(LeaseOwner { site: "west", app: "shop" });
+        let owned = |standing_by| ItemStatus {
+            worker_filter: owner.clone(),
+            standing_by,
+            ..standing(Stage::NoWorker, 0)
+        };
         for (standing_by, describe) in
             [(0, "which has none connected"), (1, "and the only connected worker is on standby")]
         {

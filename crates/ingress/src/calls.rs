@@ -14,11 +14,11 @@ pub struct CallThreads(Option<Runtime>);
 impl CallThreads {
     /// One thread per core without a runner. More would only move connections between threads.
     pub fn of(node: &Node) -> Result<Self, StartError> {
-        if node.is_one_of_several() {
+        if node.gateway().is_clustered() {
             return Ok(Self(None));
         }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let threads = cores.saturating_sub(node.runner_count()).max(cores.div_ceil(2));
+        let threads = cores.saturating_sub(node.runners().count()).max(cores.div_ceil(2));
         let runtime =
             crate::runtime(Builder::new_multi_thread().worker_threads(threads).thread_name("outlast-grpc"));
         Ok(Self(Some(runtime.map_err(|error| StartError::System { what: "start a thread", error })?)))

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use engine::id::EntityId;
 use engine::partition::command::{RequestId, StartOrchestration};
 use engine::partition::view::InstanceView;
 use tokio::runtime::{Builder, Runtime};
@@ -28,6 +29,11 @@ pub fn runtime(builder: &mut Builder) -> std::io::Result<Runtime> {
 pub fn request_id(about: &str, key: &str) -> RequestId {
     let whole = format!("{about}\n{key}");
     RequestId::of_key(key, &blake3::hash(whole.as_bytes()).to_hex())
+}
+
+/// The id of an entity call, the same over gRPC and HTTP.
+pub fn call_id(entity: &EntityId, key: &str) -> RequestId {
+    request_id(&format!("call {entity}"), key)
 }
 
 /// Builds a start with this instance's original parameters. The caller must set the ids.

@@ -6,8 +6,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
-use super::Node;
-
 /// One node's part in a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultEffect {
@@ -69,12 +67,5 @@ impl InjectedFaults {
             .map(|it| it.fault.id);
         blocker
             .map_or(Ok(()), |id| Err(archive::Error::Unavailable(format!("blocked by injected fault {id}"))))
-    }
-}
-
-impl Node {
-    /// Returns when a fault asks the process to restart without a shutdown.
-    pub async fn crash_requested(&self) {
-        self.faults.crash.notified().await;
     }
 }

@@ -1,179 +1,161 @@
 //! A running node: a data directory, a WAL, a few runner threads, the catalog and the partitions of every task hub.
 //!
-//! - [`hub`] serves the clients and workers of one hub; `hubs` creates, opens and deletes hubs
-//! - [`catalog`] reads, changes and watches the catalog; [`jobs`] drives work whose state is kept there
-//! - [`replicas`] opens, checks, repairs and seals local replicas
-//! - [`cluster`] follows membership and holds the node lease; [`leases`] moves app leases
-//! - [`time`] decides when the clock can be trusted
-//! - [`lifecycle`] starts and stops the node. The listeners are in `ingress` and `http-api`
+//! [`Node`] owns the parts and hands them out. Each part holds only the parts that it uses, and a module uses only
+//! those listed before it:
+//!
+//! 1. [`system`], [`error`], `tasks`, `wakeups` and `group`: the operating system, and small things that many share
+//! 2. [`time`] decides when the clock can be trusted, and [`queued`] stores writes that wait for a leader
+//! 3. [`liveness`] detects failed nodes, and [`node_lease`] decides whether this one may serve
+//! 4. [`catalog`] reads, changes and watches the catalog; [`jobs`] drives work whose state is kept there
+//! 5. [`runners`] and [`node_storage`]: the threads, the WAL and the table files that all replicas share
+//! 6. [`hub`] serves the clients and workers of one hub; [`lists`] pages through its contents
+//! 7. [`replicas`] opens, repairs and seals local replicas; [`leader_balance`] and [`leases`] move leaders and owners
+//! 8. [`hubs`] looks up, creates, opens and deletes hubs; [`reports`] and [`health`] describe them and the node
+//! 9. [`cluster`] reconciles the node with the catalog
+//! 10. [`events`], [`schedules`], `retention`, [`recheck`], `queue_sender` and `otlp`: background work
+//! 11. [`lifecycle`] builds, starts and stops the node. The listeners are in `ingress` and `http-api`
 
 pub mod catalog;
 pub mod cluster;
 pub mod doctor;
+pub mod error;
 pub mod events;
 pub mod faults;
+mod group;
+pub mod health;
 pub mod hub;
-mod hubs;
+pub mod hubs;
 pub mod jobs;
+pub mod leader_balance;
 pub mod leases;
 pub mod lifecycle;
 pub mod lists;
-pub mod otlp;
+pub mod liveness;
+pub mod node_lease;
+pub mod node_storage;
+mod otlp;
+mod queue_sender;
 pub mod queued;
 pub mod recheck;
 pub mod replicas;
-pub mod retention;
+pub mod reports;
+mod retention;
+pub mod runners;
 pub mod schedules;
 mod survey;
+pub mod system;
+mod tasks;
 #[doc(hidden)]
 pub mod testing;
 pub mod time;
+mod wakeups;
 pub mod worker_connections;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
-use std::thread::JoinHandle;
+use std::sync::Arc;
 
-use engine::id::HubId;
-use engine::serving::clocks::AGREES;
-use futures_util::future::BoxFuture;
-use partition::address::Delivery;
-use partition::budget::Budget;
-use partition::jobs::{SnapshotJob, StoreJob};
-use partition::log_writer::{self, SharedLog};
-use partition::mailbox::Mailbox;
 use partition::registry::ReplicaRegistry;
-use partition::replica::backpressure::Backpressure;
-use partition::runner::handle::RunnerHandle;
 use peers::gateway::Gateway;
 use runtime::config::Config;
 use runtime::observe::metrics::Metrics;
 use runtime::observe::traces::Tracer;
+use runtime::observe::watchdog::ProgressCounter;
 use runtime::tasks::Supervisor;
-use runtime::transport::links::FrameHandler;
-use storage::{GroupKey, GroupLog};
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
-use self::catalog::CatalogClient;
-use self::cluster::node_lease::Leasing;
-use self::cluster::{PeerHandler, Place};
-pub use self::hub::Hub;
-pub use self::hubs::{HUB_DEFAULT, HubError, HubOptions};
+use crate::catalog::CatalogClient;
+use crate::catalog::credentials::CredentialSource;
+use crate::catalog::layout::LayoutReader;
+use crate::cluster::fence::Fences;
+use crate::cluster::outages::OutageDetector;
+use crate::cluster::reconciler::ActionExecutor;
+use crate::cluster::upgrade::ClusterUpgrade;
+pub use crate::error::{HubError, StartError, code_of_system};
+use crate::health::HealthReporter;
+use crate::health::clock::ClockMonitor;
+pub use crate::hub::Hub;
 pub use crate::hub::completions::SmallResult;
+pub use crate::hub::limits::first_limits;
+use crate::hub::registry::HubRegistry;
 pub use crate::hub::reruns::Doubt;
-pub use crate::hubs::tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
-pub use crate::lifecycle::start::code_of_system;
-pub use crate::lifecycle::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
+pub use crate::hub::tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
+pub use crate::hubs::HUB_DEFAULT;
+use crate::hubs::Hubs;
+use crate::hubs::admin::HubAdmin;
+pub use crate::hubs::admin::HubOptions;
+use crate::hubs::last_uploads::LastUploads;
+use crate::hubs::opener::HubOpener;
+use crate::jobs::Jobs;
+use crate::leader_balance::LeaderBalancer;
+use crate::leases::status::AppLeases;
+use crate::liveness::FailureDetector;
+use crate::liveness::reporter::StatusReporter;
+use crate::node_lease::NodeLease;
+use crate::node_storage::NodeStorage;
+pub use crate::node_storage::files::tables_file;
+pub use crate::node_storage::wal::{check_log_is_there, salvage_wal, take_replaced};
 use crate::queued::Queued;
-use crate::replicas::budget::DiskBudget;
-use crate::replicas::member::Member;
-pub use crate::replicas::opening::tables_file;
-use crate::replicas::volatile::VolatileStorage;
+use crate::replicas::Replicas;
+use crate::replicas::inspector::GroupInspector;
+use crate::replicas::restart::ReplicaRestarts;
+use crate::reports::HubReports;
+use crate::runners::Runners;
+use crate::survey::Surveyor;
+pub use crate::system::Platform;
+use crate::time::TrustedTime;
+use crate::wakeups::Wakeups;
 
-/// Maximum pending requests per hub, and for the catalog.
-const ADMITTED_MAX: usize = 65_536;
-
-/// A running node, with its storage, threads, catalog and open hubs.
+/// A running node: the owner of its parts.
 #[derive(Debug)]
 pub struct Node {
-    config: Config,
+    config: Arc<Config>,
     platform: Platform,
     metrics: Arc<Metrics>,
     tracer: Option<Arc<Tracer>>,
-    runners: Vec<RunnerHandle>,
-    log: SharedLog,
-    stores: Mailbox<StoreJob>,
-    snapshots: Mailbox<SnapshotJob>,
-    /// This node's identity and its connection to its peers.
-    place: Place,
+    tasks: Supervisor,
+    gateway: Arc<Gateway>,
+    time: Arc<TrustedTime>,
     registry: ReplicaRegistry,
-    peer_handler: Arc<PeerHandler>,
+    queued: Arc<Queued>,
+    ready: watch::Sender<bool>,
+    reconciler_progress: Arc<ProgressCounter>,
+    wakeups: Arc<Wakeups>,
+    node_lease: Arc<NodeLease>,
+    detector: Arc<FailureDetector>,
+    status_reporter: Arc<StatusReporter>,
+    catalog: Arc<CatalogClient>,
+    layouts: Arc<LayoutReader>,
+    credentials: Arc<CredentialSource>,
+    jobs: Arc<Jobs>,
+    runners: Arc<Runners>,
+    storage: Arc<NodeStorage>,
+    hub_registry: Arc<HubRegistry>,
+    replicas: Arc<Replicas>,
+    inspector: Arc<GroupInspector>,
+    restarts: Arc<ReplicaRestarts>,
+    balancer: Arc<LeaderBalancer>,
+    leases: Arc<AppLeases>,
+    hub_opener: Arc<HubOpener>,
+    hub_admin: Arc<HubAdmin>,
+    hubs: Arc<Hubs>,
+    last_uploads: Arc<LastUploads>,
+    surveyor: Arc<Surveyor>,
+    reports: Arc<HubReports>,
+    clock_monitor: Arc<ClockMonitor>,
+    health: Arc<HealthReporter>,
+    outage_detector: Arc<OutageDetector>,
+    fences: Arc<Fences>,
+    upgrade: Arc<ClusterUpgrade>,
+    executor: Arc<ActionExecutor>,
     /// The hosted services as last read from the catalog.
     pub known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
     /// Held from observing a service's instances until a stop is committed, so that two stops never rely on each other.
     pub instance_stops: tokio::sync::Mutex<()>,
     /// The workers that are connected to this node.
     pub worker_connections: worker_connections::WorkerConnections,
-    threads: Mutex<Vec<JoinHandle<()>>>,
-    slots: AtomicU64,
-    /// Memory budgets shared by all partitions: for cached rows, and for changes that await a checkpoint.
-    working_set: Budget,
-    changes: Budget,
-    unarchived: Budget,
-    backpressure: Backpressure,
-    disk_budget: Arc<DiskBudget>,
-    volatile: Arc<VolatileStorage>,
-    /// The memory budget for payload uploads in flight.
-    uploads: hub::uploads::UploadBudget,
-    queued: Arc<Queued>,
     pub faults: faults::InjectedFaults,
-    /// The logs recovered from the WAL for groups that are not open yet.
-    recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
-    catalog: Arc<CatalogClient>,
-    tasks: Supervisor,
-    hubs: RwLock<BTreeMap<String, Arc<Hub>>>,
-    /// Hubs deleted at run time. They are closed to clients, but their partitions still run.
-    closed_hubs: Mutex<BTreeMap<HubId, Arc<Hub>>>,
-    /// Held while a hub is being created, opened or removed.
-    changing_hubs: tokio::sync::Mutex<()>,
-    /// Read-locked from before the catalog's hub list is read until the hubs have been synced to it.
-    hub_sync: tokio::sync::RwLock<()>,
-    hold_cursor: tokio::sync::Mutex<cluster::HoldCursor>,
-    ready: watch::Sender<bool>,
-    /// Counts openings and closings of hubs.
-    hub_changes: watch::Sender<u64>,
-    outages: watch::Sender<cluster::outages::Outages>,
 }
 
 impl Node {
-    /// Opens the data directory, brings up the catalog and every hub in it. Returns once all of
-    /// them lead, so that queries work.
-    ///
-    /// # Panics
-    /// On a single-threaded runtime, because some tasks block on the disk while others must keep running.
-    pub fn start(
-        config: Config,
-        platform: Platform,
-        metrics: Arc<Metrics>,
-        place: Place,
-    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
-        Box::pin(Self::start_up(config, platform, metrics, place))
-    }
-
-    async fn start_up(
-        config: Config,
-        platform: Platform,
-        metrics: Arc<Metrics>,
-        place: Place,
-    ) -> Result<Arc<Self>, StartError> {
-        assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread, "a node needs threads");
-        let node = tokio::task::spawn_blocking(move || Self::open(config, platform, metrics, place))
-            .await
-            .map_err(|error| StartError::System {
-            what: "open the node",
-            error: std::io::Error::other(error),
-        })??;
-        let node = Arc::new(node);
-        // In a cluster the catalog may be elsewhere: hubs open when it is reachable
-        // (`cluster::reconciler`).
-        if !node.is_one_of_several() {
-            let layout = node.layout().await.map_err(StartError::Catalog)?;
-            node.gateway().agreed().raise_to(layout.cluster_settings.cluster_version());
-            node.raise_cluster_version(&layout).await;
-            node.catalog.publish(&Arc::new(layout), None);
-            node.open_hubs().await?;
-            node.ready.send_replace(true);
-        }
-        Ok(node)
-    }
-
-    /// Whether there may be other nodes.
-    pub fn is_one_of_several(&self) -> bool {
-        self.gateway().links().are_some()
-    }
-
     /// Reads, changes and watches the catalog.
     pub fn catalog(&self) -> &Arc<CatalogClient> {
         &self.catalog
@@ -182,22 +164,6 @@ impl Node {
     /// The node's background tasks. [`Self::stop`] cancels them.
     pub fn tasks(&self) -> &Supervisor {
         &self.tasks
-    }
-
-    /// Whether queries work.
-    pub fn is_ready(&self) -> bool {
-        *self.ready.borrow()
-    }
-
-    /// Whether any request to a partition is pending.
-    pub fn busy(&self) -> bool {
-        self.open_hub_list().iter().any(|hub| hub.admission.inside() > 0)
-            || self.catalog.admission.inside() > 0
-    }
-
-    /// Changes whenever a hub is opened or closed.
-    pub fn hub_changes(&self) -> watch::Receiver<u64> {
-        self.hub_changes.subscribe()
     }
 
     /// The settings it runs with.
@@ -210,14 +176,9 @@ impl Node {
         &self.platform
     }
 
-    /// Generates an id for an instance that is started without one.
-    pub fn new_instance_id(&self) -> String {
-        runtime::hex::time_ordered(self.platform.fresh_id(), self.platform.clock.wall())
-    }
-
     /// Routes calls to and from other nodes.
     pub fn gateway(&self) -> &Arc<Gateway> {
-        &self.place.gateway
+        &self.gateway
     }
 
     /// Writes that wait for a leader of their partition.
@@ -230,119 +191,143 @@ impl Node {
         &self.metrics
     }
 
-    /// Records spans, if tracing is on.
-    pub(crate) fn tracer(&self) -> Option<&Arc<Tracer>> {
-        self.tracer.as_ref()
+    /// The source of every time that deletes, expires or stamps replicated state.
+    pub fn time(&self) -> &Arc<TrustedTime> {
+        &self.time
     }
 
-    /// Stops everything: nothing acknowledged is lost, and the next start has nothing to replay.
-    pub async fn stop(&self) -> Result<(), storage::Error> {
-        self.tasks.shut_down().await;
-        self.ready.send_replace(false);
-        let mut hubs: Vec<Arc<Hub>> = {
-            let mut open = self.hubs.write().unwrap_or_else(PoisonError::into_inner);
-            std::mem::take(&mut *open).into_values().collect()
-        };
-        hubs.extend(
-            std::mem::take(&mut *self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner))
-                .into_values(),
-        );
-        for member in hubs.iter().flat_map(|hub| &hub.partitions) {
-            member.release().await;
-        }
-        self.catalog.member.release().await;
-        self.place.gateway.close();
-        self.stores.send(StoreJob::Stop);
-        self.snapshots.send(SnapshotJob::Stop);
-        let (done, closed) = mpsc::sync_channel(1);
-        self.log.send(log_writer::Job::Close { done });
-        self.volatile.close();
-        self.runners.iter().for_each(|runner| runner.post(Delivery::Stop));
-        let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
-        let joined = tokio::task::spawn_blocking(move || {
-            for thread in threads {
-                thread.join().expect("a thread that panics ends the process");
-            }
-            closed.recv().unwrap_or(Ok(()))
-        });
-        joined.await.unwrap_or(Ok(()))
+    /// Which nodes are alive.
+    pub fn detector(&self) -> &FailureDetector {
+        &self.detector
     }
 
-    fn open(
-        config: Config,
-        platform: Platform,
-        metrics: Arc<Metrics>,
-        place: Place,
-    ) -> Result<Self, StartError> {
-        let directory = config.node.data_dir.clone();
-        let system = |what| move |error| StartError::System { what, error };
-        let options = log_writer::options(config.storage.segment_bytes, &*platform.entropy);
-        // The log locks its directory: a second process stops here, before it touches anything else.
-        let (mut log, mut recovered) =
-            lifecycle::start::open_log(&platform, &directory, options, place.gateway.agreed())?;
-        lifecycle::start::close_to_others(&*platform.disk, &directory);
-        meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
-        let ended = take_replaced(&mut recovered);
-        let cache_bytes = config.storage.cache_bytes;
-        let (registry, snapshots) = (ReplicaRegistry::default(), Mailbox::default());
-        let (me, links) = (place.gateway.me(), place.gateway.links().clone());
-        let kept = cluster::lineages::read(&*platform.disk, &directory);
-        let kept = kept.map_err(system("read the lineage file"))?;
-        let time = time::open(&config, &platform);
-        let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), time, kept);
-        place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());
-        let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());
-        let disk_space = DiskBudget::new(on, &config.storage, Arc::clone(&place.gateway), short);
-        let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.time.clock_within(AGREES));
-        let volatile = VolatileStorage::open(&config, &platform, place.gateway.links().are_some());
-        let peer_handler = Arc::new(PeerHandler::new(registry.clone(), snapshots.clone(), leasing));
-        let catalog = CatalogClient::new(&place.gateway, &peer_handler, &metrics, &platform.disk, directory);
-        let mut node = Self {
-            tracer: config.tracing.tracer(&platform.clock),
-            runners: Vec::new(),
-            log: SharedLog::default(),
-            stores: Mailbox::default(),
-            threads: Mutex::new(Vec::new()),
-            slots: AtomicU64::new(0),
-            working_set: Budget::new(cache_bytes - cache_bytes / replicas::opening::PAGES_PART),
-            changes: Budget::new(config.storage.checkpoint_bytes),
-            unarchived: Budget::new(config.backup.retained_bytes_max),
-            backpressure: Backpressure::default(),
-            disk_budget: Arc::new(disk_space),
-            volatile: Arc::new(volatile.map_err(system("read the markers of volatile replicas"))?),
-            recovered: Mutex::new(recovered.groups),
-            catalog: Arc::new(catalog),
-            tasks: Supervisor::new(Arc::clone(&platform.clock)),
-            uploads: hub::uploads::UploadBudget::default(),
-            queued: Arc::new(queued),
-            faults: faults::InjectedFaults::default(),
-            hubs: RwLock::default(),
-            closed_hubs: Mutex::default(),
-            changing_hubs: tokio::sync::Mutex::new(()),
-            hub_sync: tokio::sync::RwLock::new(()),
-            hold_cursor: tokio::sync::Mutex::default(),
-            ready: watch::channel(false).0,
-            hub_changes: watch::channel(0).0,
-            outages: watch::Sender::default(),
-            peer_handler,
-            registry,
-            snapshots,
-            known_services: watch::Sender::default(),
-            instance_stops: tokio::sync::Mutex::default(),
-            worker_connections: worker_connections::WorkerConnections::default(),
-            place,
-            config,
-            platform,
-            metrics,
-        };
-        node.gateway().set_replicas(Arc::clone(&node.peer_handler) as Arc<dyn FrameHandler>);
-        node.leave_closed(&recovered.quarantined);
-        node.mark_lost_replicas();
-        node.peer_handler.corrupt_replicas.found(&recovered.remains);
-        node.start_threads(log).map_err(system("start a thread"))?;
-        node.note_destroyed(ended);
-        node.open_catalog()?;
-        node.gateway().serve_catalog(node.catalog.member.route.clone(), node.catalog.admission.clone());
-        Ok(node)
+    /// Whether this node may serve.
+    pub fn node_lease(&self) -> &NodeLease {
+        &self.node_lease
+    }
+
+    /// Reads the cluster's layout.
+    pub fn layouts(&self) -> &LayoutReader {
+        &self.layouts
+    }
+
+    /// Where callers' credentials come from.
+    pub fn credentials(&self) -> &Arc<CredentialSource> {
+        &self.credentials
+    }
+
+    /// Runs jobs.
+    pub fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
+    /// The threads that run the partitions.
+    pub fn runners(&self) -> &Runners {
+        &self.runners
+    }
+
+    /// The WAL and the table files.
+    pub fn storage(&self) -> &NodeStorage {
+        &self.storage
+    }
+
+    /// The hubs that are on this node.
+    pub fn hub_registry(&self) -> &Arc<HubRegistry> {
+        &self.hub_registry
+    }
+
+    /// This node's replicas.
+    pub fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
+    /// Queries the replicas and leaders of any group.
+    pub fn inspector(&self) -> &GroupInspector {
+        &self.inspector
+    }
+
+    /// Restarts and pauses replicas.
+    pub fn restarts(&self) -> &Arc<ReplicaRestarts> {
+        &self.restarts
+    }
+
+    /// Moves and pins leaders.
+    pub fn balancer(&self) -> &LeaderBalancer {
+        &self.balancer
+    }
+
+    /// Reads app leases.
+    pub fn leases(&self) -> &AppLeases {
+        &self.leases
+    }
+
+    /// Opens and closes hubs as the catalog lists them.
+    pub fn hub_opener(&self) -> &HubOpener {
+        &self.hub_opener
+    }
+
+    /// Creates, changes and deletes hubs.
+    pub fn hub_admin(&self) -> &Arc<HubAdmin> {
+        &self.hub_admin
+    }
+
+    /// Looks up hubs by name.
+    pub fn hubs(&self) -> &Hubs {
+        &self.hubs
+    }
+
+    /// Completes a hub's backup before its uploads end.
+    pub fn last_uploads(&self) -> &Arc<LastUploads> {
+        &self.last_uploads
+    }
+
+    /// What all nodes know about the work of a hub.
+    pub fn reports(&self) -> &HubReports {
+        &self.reports
+    }
+
+    /// The findings about the clock.
+    pub fn clock_monitor(&self) -> &ClockMonitor {
+        &self.clock_monitor
+    }
+
+    /// This node's health findings.
+    pub fn health(&self) -> &HealthReporter {
+        &self.health
+    }
+
+    /// The declared outages.
+    pub fn outage_detector(&self) -> &OutageDetector {
+        &self.outage_detector
+    }
+
+    /// Ends lineages.
+    pub fn fences(&self) -> &Fences {
+        &self.fences
+    }
+
+    /// Raises and holds the cluster version.
+    pub fn upgrade(&self) -> &ClusterUpgrade {
+        &self.upgrade
+    }
+
+    /// Whether queries work.
+    pub fn is_ready(&self) -> bool {
+        *self.ready.borrow()
+    }
+
+    /// Whether any request to a partition is pending.
+    pub fn busy(&self) -> bool {
+        self.hub_registry.list().iter().any(|hub| hub.admission.inside() > 0)
+            || self.catalog.admission.inside() > 0
+    }
+
+    /// Sets the gauges of all parts.
+    pub fn measure(&self) {
+        self.storage.measure();
+        self.queued.measure(&self.metrics.partitions);
+        self.leases.measure_leases();
+        self.metrics.backups.measure(self.time.time_of_day());
+        self.hub_registry.measure_closed();
     }
 }

@@ -7,18 +7,19 @@ use std::time::Duration;
 use engine::id::PartitionId;
 use engine::partition::command::{Command, Recheck};
 use engine::partition::effect::Reply;
-use partition::dispatch::Whose;
+use partition::dispatch::WorkerFilter;
 use partition::messages::Unavailable;
 use runtime::tasks::Supervisor;
 
-use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
+use crate::hub::registry::HubRegistry;
+use crate::{Hub, for_each_led_partition, for_each_open_hub};
 
 /// The pause before each page. It also lets the last results of a departed worker commit.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts rechecking the partitions that this node leads.
-pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
-    for_each_open_hub(node, tasks, "rechecks", recheck_hub);
+pub fn spawn(hubs: &Arc<HubRegistry>, tasks: &Supervisor) {
+    for_each_open_hub(hubs, tasks, "rechecks", recheck_hub);
 }
 
 async fn recheck_hub(hub: Arc<Hub>) {
@@ -53,8 +54,8 @@ async fn recheck_partition(hub: Arc<Hub>, partition: PartitionId) {
 
 fn has_workers(hub: &Hub) -> bool {
     let lease = hub.lease().borrow().clone();
-    match lease.filter(|it| !it.is_every_sites()) {
-        Some(lease) => hub.dispatch().has_workers_of(&Whose::from(lease.party())),
+    match lease {
+        Some(lease) => hub.dispatch().has_workers_of(&WorkerFilter::of_lease(&lease)),
         None => hub.dispatch().workers() > 0,
     }
 }

@@ -10,6 +10,7 @@ pub mod hosting;
 #[cfg(test)]
 mod layering_tests;
 pub mod offline;
+pub mod prediction;
 pub mod rebuild;
 pub mod recovery;
 pub mod unattended;

@@ -10,7 +10,8 @@ use engine::catalog::{CATALOG, PlacementView};
 use engine::id::NodeId;
 use futures_util::future::BoxFuture;
 use node::Node;
-use node::catalog::layout::{Layout, VotersOf};
+use node::catalog::layout::Layout;
+use node::replicas::inspector::VotersOf;
 
 use crate::admin::nodes::check_removal_safe;
 use crate::unattended::is_replaced;
@@ -26,10 +27,11 @@ impl Rebuild {
     pub fn is_complete<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let peers = node.config().bootstrap.peers.len();
-            if self.0.load(Ordering::Relaxed) || (peers == 0 && !node.is_one_of_several()) {
+            if self.0.load(Ordering::Relaxed) || (peers == 0 && !node.gateway().is_clustered()) {
                 return true;
             }
-            let layout = node.with_voters(node.last_known_layout(), &VotersOf::All, VOTERS_WAIT).await;
+            let layout =
+                node.inspector().with_voters(node.layouts().cached(), &VotersOf::All, VOTERS_WAIT).await;
             let is_complete = is_rebuilt(&layout, node.gateway().me(), peers);
             self.0.fetch_or(is_complete, Ordering::Relaxed);
             is_complete

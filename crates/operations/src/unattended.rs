@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::backup::BACKUP_SINCE;
 use engine::catalog::backup::SetBackup;
 use engine::catalog::{Command, Lock, NodeState, NodeView, RemoveNode};
 use futures_util::future::BoxFuture;
 use node::Node;
-use node::catalog::layout::{Layout, VotersOf};
+use node::catalog::layout::Layout;
 use node::jobs::{Job, JobError, JobSpec, Next};
+use node::replicas::inspector::VotersOf;
 use peers::identity::bootstrap::FIRST;
 use procedures::OperationError;
 use runtime::observe::codes;
@@ -21,7 +21,7 @@ use runtime::tasks::Supervisor;
 
 use crate::admin::convert::time;
 use crate::admin::nodes::check_removal_safe;
-use crate::backup::{Location, ObjectStores, founding, set_backup};
+use crate::backup::{BackupSetup, Location, ObjectStores, founding};
 
 /// The actor in the audit log.
 const ACTOR: &str = "bootstrap";
@@ -30,22 +30,22 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Starts these jobs, if the node has bootstrap settings.
-pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
-    let node = stores.node();
+pub fn spawn(setup: &BackupSetup, tasks: &Supervisor) {
+    let node = &setup.node;
     if node.config().bootstrap.peers.is_empty() {
         return;
     }
     JobSpec::on_leader("bootstrap backup")
-        .when(|layout| is_unlocked(layout) && layout.cluster_settings.cluster_version() >= BACKUP_SINCE)
+        .when(is_unlocked)
         .retry(RetryPolicy::new(RETRY_DELAY, RETRY_DELAY_MAX))
-        .spawn(node, tasks, stores, EnableBackup);
+        .spawn(node.jobs(), tasks, setup, EnableBackup);
     JobSpec::on_leader("bootstrap record")
-        .when(|layout| layout.cluster_settings.cluster_version() >= BACKUP_SINCE)
+        .when(|layout| !layout.nodes.is_empty())
         .retry(RetryPolicy::new(RETRY_DELAY, RETRY_DELAY_MAX))
-        .spawn(node, tasks, stores, RecordFounding);
+        .spawn(node.jobs(), tasks, &setup.stores, RecordFounding);
     JobSpec::on_leader("bootstrap cleanup")
         .when(|layout| is_unlocked(layout) && replaced(layout).is_some())
-        .spawn(node, tasks, node, RemoveReplaced);
+        .spawn(node.jobs(), tasks, node, RemoveReplaced);
 }
 
 /// Dates the cluster while `bootstrap.create` is on, because it may have replaced one whose volumes were lost.
@@ -77,12 +77,12 @@ fn is_unlocked(layout: &Layout) -> bool {
     !layout.nodes.is_empty() && layout.cluster_settings.lock() != Lock::Locked
 }
 
-struct EnableBackup(Arc<ObjectStores>);
+struct EnableBackup(BackupSetup);
 
 impl Job for EnableBackup {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async {
-            if let Some(url) = &self.0.node().config().bootstrap.backup {
+            if let Some(url) = &self.0.node.config().bootstrap.backup {
                 set_default_backup(&self.0, url).await.inspect_err(|why| {
                     tracing::warn!(code = codes::BOOTSTRAP_BACKUP.id, %why, "cannot enable the default backup");
                 })?;
@@ -92,14 +92,14 @@ impl Job for EnableBackup {
     }
 }
 
-async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), OperationError> {
-    if stores.node().catalog().backups().await?.default.is_none() {
+async fn set_default_backup(setup: &BackupSetup, url: &str) -> Result<(), OperationError> {
+    if setup.node.catalog().backups().await?.default.is_none() {
         // Only an operator ends encryption.
-        stores.check_encryption(&stores.node().layout().await?)?;
-        url.parse::<Location>()?.require_encryption(&stores.node().config().backup)?;
-        let keep_days = stores.node().config().bootstrap.backup_keep_days;
+        setup.stores.check_encryption(&setup.node.layouts().read().await?)?;
+        url.parse::<Location>()?.require_encryption(&setup.node.config().backup)?;
+        let keep_days = setup.node.config().bootstrap.backup_keep_days;
         let command = SetBackup { url: url.to_owned(), keep_days, ..SetBackup::default() };
-        set_backup(stores, command, ACTOR).await?;
+        setup.set_backup(command, ACTOR).await?;
     }
     Ok(())
 }
@@ -140,7 +140,7 @@ struct RemoveReplaced(Arc<Node>);
 impl Job for RemoveReplaced {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async {
-            let layout = self.0.layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
+            let layout = self.0.inspector().layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
             // Its queued writes were lost with its data.
             let is_removable = |old: &&NodeView| {
                 layout.absent.is_silent(old.id) && check_removal_safe(&layout, old, true).is_ok()

@@ -34,7 +34,7 @@ pub mod durable_task {
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/services.bin"));
 }
 
-/// `outlast.v1.WorkerStream` and `outlast.v1.AppLease`, with their clients, servers and messages.
+/// The services of `outlast.v1`, with their clients, servers and messages.
 pub use durable_task::outlast::v1 as worker;
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ mod worker;
 pub use activity::ActivityContext;
 pub use client::Client;
 pub use client::access::Access;
+pub use client::calls::{CalledByClient, ClientCall};
 pub use client::entities::{EntityState, FromClient, Sending};
 pub use client::handle::{Ended, Handle};
 pub use client::history::Step;
@@ -63,10 +64,6 @@ pub use orchestration::retry::Retry;
 pub use orchestration::timeout::{Elapsed, Timeout};
 pub use outlast_sdk_macros::{Failure, activity, entity, orchestration};
 pub use worker::{Running, Worker};
-
-/// Former name of [`SingletonGuard`].
-#[deprecated(note = "renamed to `SingletonGuard`")]
-pub type Held = SingletonGuard;
 
 /// The program of the comparison page must compile.
 #[cfg(doctest)]

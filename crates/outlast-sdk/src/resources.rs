@@ -26,9 +26,13 @@ impl Resources {
         values.insert(TypeId::of::<T>(), Arc::new(value));
     }
 
-    pub(crate) fn get<T: Send + Sync + 'static>(&self) -> Arc<T> {
+    pub(crate) fn find<T: Send + Sync + 'static>(&self) -> Option<Arc<T>> {
         let value = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&TypeId::of::<T>()).cloned();
-        let value = value.and_then(|value| value.downcast().ok());
-        value.unwrap_or_else(|| panic!("the worker has no {}: give it one with resource()", type_name::<T>()))
+        value?.downcast().ok()
+    }
+
+    pub(crate) fn get<T: Send + Sync + 'static>(&self) -> Arc<T> {
+        self.find()
+            .unwrap_or_else(|| panic!("the worker has no {}: give it one with resource()", type_name::<T>()))
     }
 }

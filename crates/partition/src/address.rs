@@ -199,7 +199,7 @@ impl Address {
     }
 
     /// Submits commands that the runner handles without a pause, so they must be few, and each must satisfy
-    /// [`joins`](crate::joining::joins).
+    /// [`is_batchable`](crate::batching::is_batchable).
     pub fn ask_all(&self, requests: Vec<Box<Request>>, waiting: Waiting<Outcomes>) {
         self.runner_handle.post(Delivery::AskAll { slot: self.slot, requests, waiting });
     }

@@ -83,7 +83,8 @@ impl Partition {
                 self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?,
             ),
             Query::Search { search, after, limit } => {
-                QueryResult::Search(self.search(search, after.as_ref(), *limit)?)
+                let query = engine::partition::search::Query { search, after: after.as_ref(), limit: *limit };
+                QueryResult::Search(self.search(query)?)
             }
             Query::History { instance, after, limit } => {
                 QueryResult::History(self.see(|rows| view::history(rows, instance, *after, *limit))?)
@@ -134,11 +135,16 @@ impl Partition {
                 let now = self.time.at(self.node_time);
                 QueryResult::Collections(Box::new(self.see(|rows| collections::read(rows, read, now))?))
             }
+            Query::CallResult(id) => QueryResult::CallResult(self.see(|rows| view::call_result(rows, id))?),
             Query::Singleton { name } => QueryResult::Singleton(self.singleton(name)?),
             Query::Fitness(query) => QueryResult::Fitness(self.worker_coverage(query)?),
+            Query::Activities(probe) => QueryResult::Activities(probe.clone()),
             Query::Meta => QueryResult::Meta(self.reported_meta()?),
             // All of them: a node removes the data of a hub that is not listed.
             Query::Hubs => QueryResult::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
+            Query::Hub { name } => {
+                QueryResult::Hubs(Vec::from_iter(self.see(|rows| catalog::hub(rows, name))?))
+            }
             Query::Nodes => {
                 let nodes = self.see(|rows| catalog::nodes(rows, None, NODES_MAX))?;
                 QueryResult::Nodes((self.see(catalog::cluster_settings)?, nodes))
@@ -259,7 +265,10 @@ impl Partition {
         let mut rows = WorkingSet::new();
         let newer = self.overlay.upto(u64::MAX);
         let newer = newer.iter().map(|(key, value)| (key, value.as_ref()));
-        rows.load_range(&range, loading::merge(&range, newer, &self.tables, &mut 0)?)?;
+        rows.load_range(
+            &range,
+            loading::merge(&range, newer, |from, to, limit| self.tables.scan(from, to, limit), &mut 0)?,
+        )?;
         Ok(rows)
     }
 
@@ -286,6 +295,15 @@ impl Partition {
             Machine::Catalog => Ok(view::Meta { at: self.see(catalog::time)?, ..meta }),
             Machine::Partition { .. } => Ok(meta),
         }
+    }
+
+    /// Loads the few rows that status, health and metrics ask a leader for, while its table file is open anyway.
+    /// Otherwise they would reopen the file of an idle partition.
+    pub(super) fn load_counts(&mut self) -> Result<(), Halt> {
+        if self.leader.is_some() && self.machine != Machine::Catalog {
+            self.see(view::counts)?;
+        }
+        Ok(())
     }
 
     /// The number of rows read from the tables since the last call.

@@ -1,7 +1,7 @@
 //! A memory limit that the partitions of a node share.
 //!
 //! A busy partition may use memory that idle ones do not need. Once the total exceeds the limit, each partition above
-//! an even share releases its excess in its own next step (`core`, `storing`).
+//! an even share releases its excess in its own next step (`core`, `checkpoints`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -16,15 +16,16 @@ use engine::time::Timestamp;
 use replication::{Group, ReplicaId, Sum};
 use storage::tables::Tables;
 
+use super::batching::BatchedResults;
 use super::clock::LogTime;
-use super::joining::Joined;
 use super::leader::Leader;
 use super::log_writer::Demand;
 use super::machine::Machine;
 use super::maintenance::Retained;
-use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Unavailable};
+use super::messages::{Event, LogOutput, Outputs, ReleasedEffect, Settled, Unavailable};
+use super::reads::search::SearchProgress;
 use super::replica::backpressure::Waiting;
-use super::replica::committing::Committing;
+use super::replica::commit_backlog::CommitBacklog;
 use super::replica::timeline::Timeline;
 pub use super::replica::tuning::Tuning;
 use super::replica::{MembersWanted, freshness::Freshness};
@@ -46,9 +47,10 @@ pub struct Partition {
     pub(super) change_share: Share,
     /// Commands and entries queued by checkpoint backpressure.
     pub(super) waiting: Waiting,
-    pub(super) committing: Committing,
+    pub(super) commit_backlog: CommitBacklog,
     pub(super) lineage: Lineage,
     pub(super) retained: Retained,
+    pub(super) paused: crate::capture::Paused,
     /// The last entry in `rows` and `overlay`; beyond `committed` only while leading.
     pub(super) applied: LogId,
     /// The last entry known to be committed and applied.
@@ -59,7 +61,9 @@ pub struct Partition {
     pub(super) forked_at: Option<u64>,
     /// The last entry durably in the tables.
     pub(super) stored: u64,
-    pub(super) storing: Storing,
+    pub(super) checkpoint_state: CheckpointState,
+    /// See [`crate::erasure::CheckpointPause`].
+    pub(super) checkpoint_pause: std::sync::Weak<()>,
     /// A member needs a snapshot at or after this index, which triggers a checkpoint.
     pub(super) wanted: u64,
     /// The desired membership, if known.
@@ -80,7 +84,7 @@ pub struct Partition {
     /// Set while the Raft driver has proposals whose output was not taken yet. It is taken once per batch.
     asked: Option<Urgency>,
     /// Worker results that are proposed together, before any other event is handled.
-    pub(super) joined: Joined,
+    pub(super) batched: BatchedResults,
     /// The write deadline of records that were deferred to share a commit.
     ride_until: Option<Timestamp>,
     /// The commands since [`Self::take_demand`]. The core itself does not act on it.
@@ -101,6 +105,8 @@ pub struct Partition {
     pub(super) halted: Option<String>,
     /// Rows read from the tables and not yet reported.
     pub(super) rows_read: u64,
+    /// The steps that ran ahead of the search that is being answered. `None` between events.
+    pub(super) searched_ahead: Option<Box<SearchProgress>>,
 }
 
 /// Whether new records start a commit of their own.
@@ -114,7 +120,7 @@ enum Urgency {
 
 /// Whether a checkpoint of this partition is in progress. Only one runs at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Storing {
+pub(super) enum CheckpointState {
     Idle,
     Busy,
     /// There was no space for the last one.
@@ -207,11 +213,12 @@ impl Partition {
         let applied = LogId { term: stored.term, index: stored.index };
         Ok(Self {
             machine,
+            paused: crate::capture::Paused::default(),
             retained: Retained::new(group.take_applied_entries(), applied.index),
             group,
             tables,
             rows: machine.working_set(),
-            overlay: Overlay::default(),
+            overlay: Overlay::new(engine::partition::DIGEST_ROW),
             leader: None,
             row_share: tuning.working_set.share(),
             change_share: tuning.changes.share(),
@@ -223,9 +230,10 @@ impl Partition {
             committed: applied,
             timeline: Timeline::of(&stored),
             forked_at: None,
-            committing: Committing::default(),
+            commit_backlog: CommitBacklog::default(),
             stored: stored.index,
-            storing: Storing::Idle,
+            checkpoint_state: CheckpointState::Idle,
+            checkpoint_pause: std::sync::Weak::new(),
             wanted: 0,
             wanted_members: None,
             known_owner: None,
@@ -236,7 +244,7 @@ impl Partition {
             persisted: 0,
             awaited: 0,
             asked: None,
-            joined: Joined::default(),
+            batched: BatchedResults::default(),
             ride_until: None,
             demand: Demand::default(),
             dirty_since: None,
@@ -248,6 +256,7 @@ impl Partition {
             pause_ticks: 0,
             halted: None,
             rows_read: 0,
+            searched_ahead: None,
         })
     }
 
@@ -349,11 +358,11 @@ impl Partition {
             self.propose_joined(now, outputs)?;
         }
         match event {
-            Event::Command { request, ticket, is_joinable } => {
+            Event::Command { request, ticket, is_known_batchable } => {
                 request.add_to(&mut self.demand, now);
                 let can_defer = request.may_ride(self.tuning.activities) && self.asked != Some(Urgency::Now);
                 self.asked = Some(if can_defer { Urgency::Rides } else { Urgency::Now });
-                return self.on_command((*request, is_joinable), ticket, now, outputs);
+                return self.on_command((*request, is_known_batchable), ticket, now, outputs);
             }
             Event::Query { query, ticket } => {
                 self.asked.get_or_insert(Urgency::Rides);
@@ -412,7 +421,7 @@ impl Partition {
                 }
             }
             Event::StoreDeferred => {
-                self.storing = Storing::Deferred;
+                self.checkpoint_state = CheckpointState::Deferred;
                 self.dirty_since = Some(now);
             }
             Event::Failed { why } => return Err(Halt::Storage(why)),
@@ -428,6 +437,11 @@ impl Partition {
             Ok(()) | Err(replication::Error::Refused(_)) => Ok(()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Makes the WAL write this replica's records now, even those that nobody waits for.
+    pub(super) fn flush_now(&mut self) {
+        self.ride_until = Some(Timestamp::ZERO);
     }
 
     /// Advances the Raft driver if there are new proposals.
@@ -479,7 +493,7 @@ impl Partition {
     ) -> Result<(), Halt> {
         match event {
             replication::Event::Committed(entries) => {
-                self.committing.add(entries);
+                self.commit_backlog.add(entries);
                 self.commit_portion()?;
             }
             replication::Event::Differs { upto } => return Err(Halt::Differs { upto }),
@@ -496,10 +510,11 @@ impl Partition {
     }
 
     fn on_settle(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        if !self.committing.is_empty() {
+        if !self.commit_backlog.is_empty() {
             self.commit_portion()?;
             self.update_leadership(None, now, outputs)?;
         }
+        self.resume_commands(now, outputs)?;
         self.take_waiting(now, outputs)?;
         self.propose_joined(now, outputs)?;
         self.advance_asked(now, outputs)?;
@@ -518,7 +533,7 @@ impl Partition {
             outputs.flush = true;
         }
         self.checkpoint(now, outputs);
-        self.committing.end_round();
+        self.commit_backlog.end_round();
         outputs.wake_at = self.next_wake(now);
         Ok(())
     }
@@ -526,14 +541,14 @@ impl Partition {
     fn next_wake(&self, now: Timestamp) -> Option<Timestamp> {
         let checkpoint = self
             .dirty_since
-            .filter(|_| self.storing != Storing::Busy && self.is_dirty())
+            .filter(|_| self.checkpoint_state != CheckpointState::Busy && self.is_dirty())
             .map(|since| since.plus(self.tuning.checkpoint_age));
         let leader = self.leader.as_ref().filter(|leader| !leader.is_frozen);
         let leading = leader.and_then(Leader::next_wake);
         let busy = leader.filter(|leader| leader.has_more(self.committed.index)).map(|_| Timestamp::ZERO);
         let background_due =
             busy.or(leading).map(|at| self.background_throttled_until(now).map_or(at, |until| at.max(until)));
-        let portion = (!self.committing.is_empty() || self.is_thawed()).then_some(Timestamp::ZERO);
+        let portion = (!self.commit_backlog.is_empty() || self.is_thawed()).then_some(Timestamp::ZERO);
         [checkpoint, background_due, portion, self.ride_until, self.takes_waiting_at(now)]
             .into_iter()
             .flatten()
@@ -543,11 +558,11 @@ impl Partition {
     fn halt(&mut self, halt: Halt, outputs: &mut Outputs) {
         if let Some(leader) = self.leader.take() {
             outputs.settled.extend(leader.end());
-            outputs.perform.push(Perform::LeadingEnded);
+            outputs.perform.push(ReleasedEffect::LeadingEnded);
         }
         self.halted = Some(halt.to_string());
         let why = self.why_not(halt.to_string());
-        self.joined.refuse(&why, outputs);
+        self.batched.refuse(&why, outputs);
         outputs.halted = Some(halt);
         while let Some(event) = self.waiting.pop() {
             self.refuse(&event, outputs);

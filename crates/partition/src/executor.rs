@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use engine::catalog::Lease;
 use engine::catalog::backup::Origin;
-use engine::id::{Epoch, NodeId, PartitionId};
-use engine::partition::StatusName;
+use engine::id::{Epoch, NodeId, PartitionId, Text};
 use engine::partition::command::{AcknowledgeMessages, Command, ReceiveMessages};
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
+use engine::partition::{StatusName, view};
 use engine::time::Timestamp;
 use prometheus_client::metrics::gauge::Gauge;
 use runtime::observe::codes;
@@ -24,10 +24,11 @@ use super::ScheduleMoves;
 use super::address::Address;
 use super::core::{Halt, Partition};
 use super::mailbox::Mailbox;
-use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
+use super::messages::{Event, LogOutput, ReleasedEffect, Request, StoreOutput};
 use super::replica::{MembersWanted, ReplicaHandle};
 use super::watch::Watchers;
-use crate::dispatch::{Dispatch, Grant, Offer, OtherAppWorkers, Work, WorkerCoverage};
+use crate::activity_probe::ActivityProbe;
+use crate::dispatch::{Dispatch, Grant, Offer, OrderingTags, OtherAppWorkers, Tenancy, Work, WorkerCoverage};
 use crate::jobs::{OutgoingSnapshot, SnapshotJob, StoreJob};
 use crate::log_writer::{self, Demand, SharedLog};
 use crate::maintenance::Signals;
@@ -172,6 +173,12 @@ impl EffectExecutor {
         }
     }
 
+    pub(super) fn probe(&self, partition: &mut Partition, probe: &mut ActivityProbe) {
+        if let Some(Err(halt)) = self.hub.as_ref().map(|hub| probe.run(partition, &hub.dispatch)) {
+            self.address.send(Event::from(&halt));
+        }
+    }
+
     pub(super) fn store(&self, partition: &Partition, store: StoreOutput) {
         self.stores.send(StoreJob::Store {
             owner: self.address.clone(),
@@ -238,9 +245,9 @@ impl EffectExecutor {
         self.replica_handle.end_snapshot_staging();
     }
 
-    pub(super) fn perform(&self, partition: &mut Partition, perform: Perform, now: Timestamp) {
+    pub(super) fn perform(&self, partition: &mut Partition, perform: ReleasedEffect, now: Timestamp) {
         match (perform, self.hub.as_deref()) {
-            (Perform::Leading(epoch), hub) => {
+            (ReleasedEffect::Leading(epoch), hub) => {
                 self.metrics.partitions.leader_changes.inc();
                 // A new leader has discarded the desired membership.
                 self.replica_handle.record_desired_members(&MembersWanted::default());
@@ -252,57 +259,62 @@ impl EffectExecutor {
                     hub.schedule_moves(self.partition).into_iter().for_each(ScheduleMoves::of_any);
                 }
             }
-            (Perform::LeadingEnded, hub) => self.leading_ended(hub),
-            (Perform::OwnedBy(owner), Some(hub)) => hub.dispatch.owned_by(self.partition, owner),
+            (ReleasedEffect::LeadingEnded, hub) => self.leading_ended(hub),
+            (ReleasedEffect::OwnedBy(owner), Some(hub)) => hub.dispatch.owned_by(self.partition, owner),
             // The catalog has no work, no peers and no watchers.
             (_, None) => {}
-            (Perform::OfferTurn { instance, name, version }, Some(hub)) => {
-                let work = Work::Turn { instance };
-                self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
+            (ReleasedEffect::OfferTurn { instance, name, version }, Some(hub)) => {
+                self.offer(hub, partition, self.offer_of(Work::Turn { instance }, name, version), now);
             }
-            (Perform::OfferActivity { activity, name, version }, Some(hub)) => {
-                let work = Work::Activity { key: activity };
-                self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
+            (ReleasedEffect::OfferActivity { activity, name, version, is_cancelled }, Some(hub)) => {
+                let is_inherited =
+                    is_cancelled && partition.leads().is_none_or(|it| it.term != activity.term);
+                let offer = self.offer_of(Work::Activity { key: activity }, name, version);
+                match is_cancelled {
+                    true => hub.dispatch.offer_cancelled(offer, is_inherited),
+                    false => self.offer(hub, partition, offer, now),
+                }
             }
-            (Perform::OfferBatch(entity), Some(hub)) => {
-                let (name, version) = (entity.name().into(), "".into());
-                let work = Work::Batch { entity };
-                self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
+            (ReleasedEffect::OfferBatch(entity), Some(hub)) => {
+                let name = entity.name().into();
+                self.offer(hub, partition, self.offer_of(Work::Batch { entity }, name, Text::new()), now);
             }
-            (Perform::BatchEnded(entity, ended), Some(hub)) => hub.dispatch.batch_ended(&entity, ended),
-            (Perform::TurnEnded(instance, ended), Some(hub)) => {
+            (ReleasedEffect::BatchEnded(entity, ended), Some(hub)) => {
+                hub.dispatch.batch_ended(&entity, ended)
+            }
+            (ReleasedEffect::TurnEnded(instance, ended), Some(hub)) => {
                 hub.dispatch.turn_ended(self.partition, &instance, ended)
             }
-            (Perform::ActivityEnded(activity, ended), Some(hub)) => {
+            (ReleasedEffect::ActivityEnded(activity, ended), Some(hub)) => {
                 hub.dispatch.activity_ended(&activity, ended)
             }
-            (Perform::Provide { to, part }, Some(hub)) => self.send_one_way(hub, to, part.into()),
-            (Perform::Deliver { to, messages }, Some(hub)) => self.deliver(hub, to, messages),
-            (Perform::Acknowledge { to, upto }, Some(hub)) => {
+            (ReleasedEffect::Provide { to, part }, Some(hub)) => self.send_one_way(hub, to, part.into()),
+            (ReleasedEffect::Deliver { to, messages }, Some(hub)) => self.deliver(hub, to, messages),
+            (ReleasedEffect::Acknowledge { to, upto }, Some(hub)) => {
                 let (from, from_lineage) = (self.partition.0, partition.lineage().0);
                 let from_index = partition.dependency_index();
                 let acknowledged = AcknowledgeMessages { from, from_lineage, upto, from_index };
                 self.send_one_way(hub, to, Command::AcknowledgeMessages(acknowledged));
             }
-            (Perform::InstanceChanged(instance, status), Some(hub)) => {
+            (ReleasedEffect::InstanceChanged(instance, status), Some(hub)) => {
                 count_ended(&hub.metrics, status);
                 hub.transitions.count(status);
                 hub.watchers.changed(&instance, status);
             }
-            (Perform::TerminationForced(instance), Some(_)) => {
+            (ReleasedEffect::TerminationForced(instance), Some(_)) => {
                 self.warn(&codes::TERMINATION_FORCED, &instance)
             }
-            (Perform::InstanceHeld(id, reason), Some(_)) => self.warn_held(id.as_str(), &reason),
-            (Perform::StartDropped(id), Some(_)) => self.warn(&codes::START_DROPPED, id.as_str()),
-            (Perform::FeedGrew(by), Some(hub)) => {
+            (ReleasedEffect::InstanceHeld(id, reason), Some(_)) => self.warn_held(id.as_str(), &reason),
+            (ReleasedEffect::StartDropped(id), Some(_)) => self.warn(&codes::START_DROPPED, id.as_str()),
+            (ReleasedEffect::FeedGrew(by), Some(hub)) => {
                 wake(&hub.feeds, self.partition, (by == Growth::Letters).into())
             }
-            (Perform::ScheduleMoved(name, next), Some(hub)) => {
+            (ReleasedEffect::ScheduleMoved(name, next), Some(hub)) => {
                 if let Some(moves) = hub.schedule_moves(self.partition) {
                     moves.of_one(name, next);
                 }
             }
-            (Perform::TimersFired { late }, Some(hub)) => {
+            (ReleasedEffect::TimersFired { late }, Some(hub)) => {
                 hub.metrics.timer_lateness_seconds.observe(late.as_secs_f64());
             }
         }
@@ -311,9 +323,11 @@ impl EffectExecutor {
     /// Must run before a leadership is announced, so that no background task starts on a frozen partition.
     pub(super) fn publish_signals(&self, partition: &mut Partition) {
         if let Some(signals) = partition.take_signals()
-            && let Some(sender) = self.hub.as_ref().and_then(|hub| hub.signals.get(self.partition.0 as usize))
+            && let Some(hub) = &self.hub
+            && let Some(sender) = hub.signals.get(self.partition.0 as usize)
+            && sender.send_if_modified(|known| std::mem::replace(known, signals) != signals)
         {
-            sender.send_if_modified(|known| std::mem::replace(known, signals) != signals);
+            hub.dispatch.require_limits(self.partition, signals.limits_version);
         }
     }
 
@@ -330,7 +344,17 @@ impl EffectExecutor {
         }
     }
 
-    fn offer(&self, hub: &HubLinks, partition: &mut Partition, offer: Offer, now: Timestamp) {
+    fn offer_of(&self, work: Work, name: Text, version: Text) -> Offer {
+        Offer { partition: self.partition, work, name, version, tenancy: None }
+    }
+
+    fn offer(&self, hub: &HubLinks, partition: &mut Partition, mut offer: Offer, now: Timestamp) {
+        if let Some(tags) = hub.dispatch.ordering_tags() {
+            match read_tenancy(partition, &offer.work, &tags) {
+                Ok(tenancy) => offer.tenancy = tenancy,
+                Err(halt) => return self.address.send(Event::from(&halt)),
+            }
+        }
         if let Some(grant) = hub.dispatch.offer(offer) {
             let work = grant.work();
             self.hand_out(partition, &work, grant, now);
@@ -448,6 +472,21 @@ impl ReplicaCondition {
             Self::Recovering => group.is_recovering() && !group.is_lone_voter(),
         }
     }
+}
+
+fn read_tenancy(
+    partition: &mut Partition,
+    work: &Work,
+    tags: &OrderingTags,
+) -> Result<Option<Box<Tenancy>>, Halt> {
+    let (instance, activity) = match work {
+        Work::Turn { instance } => (instance.clone(), None),
+        Work::Activity { key } => (key.instance_id(), Some(key)),
+        Work::Batch { .. } => return Ok(None),
+    };
+    let names = [tags.tenant.as_str(), tags.priority.as_str()];
+    let [tenant, priority] = partition.see(|rows| view::tag_values(rows, &instance, activity, names))?;
+    Ok(Some(Box::new(Tenancy::new(tenant, priority.as_deref()))))
 }
 
 fn count_ended(metrics: &HubMetrics, status: Option<StatusName>) {

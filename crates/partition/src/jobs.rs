@@ -1,4 +1,4 @@
-//! Requests to the node's checkpoint thread (`node::store_writer`) and snapshot thread (`node::cluster::snapshots`).
+//! Requests to the node's checkpoint thread and snapshot thread, which `node::node_storage` starts.
 
 use std::sync::{Arc, Weak};
 

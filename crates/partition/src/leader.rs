@@ -12,14 +12,14 @@ use engine::partition::command::Command;
 use engine::time::Timestamp;
 use replication::ReplicaId;
 
-use super::messages::{Perform, QueryResult, Settled, Ticket, Unavailable};
+use super::messages::{QueryResult, ReleasedEffect, Settled, Ticket, Unavailable};
 use super::mutants;
 
 /// Held until an index is committed.
 #[derive(Debug)]
 pub(super) enum AwaitingCommit {
     /// An effect.
-    Perform(Perform),
+    Effect(ReleasedEffect),
     /// A reply or query result.
     Settle(Ticket, Settled),
     /// Messages of the outbox, up to this sequence number.
@@ -129,6 +129,8 @@ pub(super) struct Leader {
     pub follow_ups: FollowUps,
     /// The next page of the index backfill waits for this index to commit: 0 at first, `None` after the last.
     pub backfill_after: Option<u64>,
+    /// The cluster version for which `backfill_after` holds.
+    backfill_version: u32,
     /// When to re-derive background work from the rows, after a refused proposal.
     again_at: Option<Timestamp>,
 }
@@ -149,6 +151,7 @@ impl Leader {
             missed: false,
             follow_ups: FollowUps::default(),
             backfill_after: Some(0),
+            backfill_version: 0,
             again_at: None,
         }
     }
@@ -163,6 +166,13 @@ impl Leader {
     /// Whether the retry of refused proposals is due. Returns `true` once per retry.
     pub(super) fn take_retry_due(&mut self, now: Timestamp) -> bool {
         self.again_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Resumes a finished backfill after a raise of the cluster version, which may add an index.
+    pub(super) fn backfill_for(&mut self, cluster_version: u32) {
+        if std::mem::replace(&mut self.backfill_version, cluster_version) < cluster_version {
+            self.backfill_after.get_or_insert(0);
+        }
     }
 
     /// Whether a page of the index backfill may be proposed.
@@ -197,12 +207,17 @@ impl Leader {
         }
     }
 
+    /// Holds an effect until `index` is committed.
+    pub(super) fn hold_effect(&mut self, index: u64, effect: ReleasedEffect) {
+        self.hold(index, AwaitingCommit::Effect(effect));
+    }
+
     /// Holds an output until `index` is committed.
     pub(super) fn hold(&mut self, index: u64, held: AwaitingCommit) {
         let early = match &held {
             AwaitingCommit::Settle(_, Settled::Reply(_)) => mutants::active("reply-before-commit"),
             AwaitingCommit::Settle(_, Settled::Answer(_)) => mutants::active("read-before-commit"),
-            AwaitingCommit::Perform(_) => mutants::active("activity-offered-before-commit"),
+            AwaitingCommit::Effect(_) => mutants::active("activity-offered-before-commit"),
             AwaitingCommit::Send { .. } => false,
         };
         if early {
@@ -235,7 +250,7 @@ impl Leader {
                 replies.push((*ticket, settled.given_up(why)));
                 false
             }
-            AwaitingCommit::Perform(_) | AwaitingCommit::Send { .. } => true,
+            AwaitingCommit::Effect(_) | AwaitingCommit::Send { .. } => true,
         });
         replies
     }

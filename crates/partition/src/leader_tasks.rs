@@ -14,9 +14,8 @@ use engine::time::Timestamp;
 use prost::Message as _;
 
 use super::core::{Halt, Partition};
-use super::leader::AwaitingCommit;
 use super::machine::Machine;
-use super::messages::{Outputs, Perform, Request};
+use super::messages::{Outputs, ReleasedEffect, Request};
 use super::mutants;
 use crate::dispatch::Owner;
 use crate::payloads::part_of;
@@ -68,7 +67,7 @@ impl Partition {
     fn fire_timers(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
         let Some(due) = leader.fires_timers(now) else { return Ok(()) };
-        outputs.perform.push(Perform::TimersFired { late: now.since(due) });
+        outputs.perform.push(ReleasedEffect::TimersFired { late: now.since(due) });
         let command = Command::FireTimers(FireTimers {});
         self.propose(Request::Partition(command), None, now, outputs)
     }
@@ -87,8 +86,7 @@ impl Partition {
             let force = ForceTerminate { instance: instance.clone(), execution };
             self.propose(Request::Partition(Command::ForceTerminate(force)), None, now, outputs)?;
             if let Some(leader) = self.leader.as_mut().filter(|_| self.applied != before) {
-                leader
-                    .hold(self.applied.index, AwaitingCommit::Perform(Perform::TerminationForced(instance)));
+                leader.hold_effect(self.applied.index, ReleasedEffect::TerminationForced(instance));
             }
         }
         Ok(())
@@ -98,10 +96,10 @@ impl Partition {
         for _ in 0..FOLLOW_UPS_MAX {
             let next = self.leader.as_mut().and_then(|leader| leader.follow_ups.next(self.committed.index));
             let Some(step) = next else { break };
-            let before = self.committing.proposed();
+            let before = self.commit_backlog.proposed();
             self.propose(Request::Partition(*step), None, now, outputs)?;
             if let Some(leader) = &mut self.leader {
-                let rows = self.committing.proposed() - before;
+                let rows = self.commit_backlog.proposed() - before;
                 leader.follow_ups.on_proposed(self.applied.index, rows, self.tuning.portion_rows);
             }
         }
@@ -110,11 +108,14 @@ impl Partition {
 
     /// Indexes instances of older cluster versions. One page is in flight, so that requests run between pages.
     fn backfill_index(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        let is_due = self.leader.as_ref().is_some_and(|leader| leader.may_backfill(self.committed.index));
-        if !is_due || self.tuning.agreed.cluster_version() < search::INDEX_SINCE {
+        let Some(leader) = &mut self.leader else { return Ok(()) };
+        let version = self.tuning.cluster_version.get();
+        leader.backfill_for(version);
+        if !leader.may_backfill(self.committed.index) {
             return Ok(());
         }
-        let is_needed = self.machine != Machine::Catalog && !self.see(search::is_indexed)?;
+        let is_needed =
+            self.machine != Machine::Catalog && !self.see(|rows| search::is_indexed(rows, version))?;
         if is_needed {
             self.propose(Request::Partition(Command::BackfillIndex(BackfillIndex {})), None, now, outputs)?;
         }
@@ -194,7 +195,7 @@ impl Partition {
             return Ok(());
         };
         let provided = outputs.perform[before..].iter().map(|perform| match perform {
-            Perform::Provide { part, .. } => part.part.len(),
+            ReleasedEffect::Provide { part, .. } => part.part.len(),
             _ => 0,
         });
         let bytes: usize = provided.chain(found.iter().map(|(_, message)| message.encoded_len())).sum();
@@ -207,7 +208,7 @@ impl Partition {
             first,
             messages: found.into_iter().map(|(_, message)| message).collect(),
         };
-        outputs.perform.push(Perform::Deliver { to, messages });
+        outputs.perform.push(ReleasedEffect::Deliver { to, messages });
         Ok(())
     }
 
@@ -263,11 +264,11 @@ impl Partition {
                 return Ok(sequence - 1);
             }
             let parts = self.see(|rows| view::payload(rows, reference))?.unwrap_or_default();
-            let mut offset = 0;
+            let (mut offset, apart) = (0, self.tuning.apart.at_version(self.tuning.cluster_version.get()));
             for part in parts {
                 let length = part.len();
-                let part = part_of(reference, offset, part, self.tuning.apart);
-                outputs.perform.push(Perform::Provide { to, part });
+                let part = part_of(reference, offset, part, apart);
+                outputs.perform.push(ReleasedEffect::Provide { to, part });
                 offset += length;
             }
         }

@@ -2,7 +2,7 @@
 //! run them.
 //!
 //! - [`core`]: one synchronous replica; [`messages`]: its inputs and outputs; [`query`]: the table of reads
-//! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`,
+//! - `proposing`, `leader_tasks`, `answers`, `checkpoints`, `leader`, [`owner`], `reads`, `loading`,
 //!   [`machine`]: parts of the core
 //! - [`runner`]: drives cores; [`executor`]: executes their effects
 //! - `replica`: membership, Raft messages and snapshots
@@ -10,19 +10,23 @@
 //!
 //! Command semantics are in `engine`, and durability in `storage` and `replication`.
 
+pub mod activity_probe;
 pub mod address;
 mod answers;
+pub mod batching;
 pub mod budget;
+pub mod capture;
+mod checkpoints;
 pub mod clock;
 pub mod core;
 pub mod disk_space;
 pub mod dispatch;
+pub mod erasure;
 pub mod evidence;
 pub mod exception_text;
 pub mod executor;
 pub mod inline_tasks;
 pub mod jobs;
-pub mod joining;
 mod leader;
 mod leader_tasks;
 pub mod link_gate;
@@ -44,11 +48,9 @@ pub mod replica;
 pub mod runner;
 pub mod serving;
 pub mod snapshots;
-mod storing;
 #[cfg(test)]
 mod tests;
 pub mod transitions;
 pub mod watch;
 
-pub use proposing::PURGE_FILTER_SINCE;
 pub use reads::moves::ScheduleMoves;

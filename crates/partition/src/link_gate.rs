@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use archive::link::Record;
-use engine::catalog::backup::BackupConfig;
+use engine::partition::maintenance::BackupConfig;
 use platform::Clock;
 use tokio::sync::watch;
 

@@ -60,14 +60,14 @@ pub(super) fn scan(
 ) -> Result<Vec<(Key, Bytes)>, Halt> {
     let rest =
         Range { from: overlay.skip_gap(&range.from).clone(), to: range.to.clone(), limit: range.limit };
-    merge(&rest, overlay.range(&rest.from, &rest.to), tables, read)
+    merge(&rest, overlay.range(&rest.from, &rest.to), |from, to, limit| tables.scan(from, to, limit), read)
 }
 
 /// The first `range.limit` rows of a range: those of the tables, with the ordered `newer` ones applied.
 pub(super) fn merge<'a>(
     range: &Range,
     newer: impl Iterator<Item = (&'a Key, Option<&'a Bytes>)>,
-    tables: &Tables,
+    scan_stored: impl Fn(&[u8], &[u8], usize) -> Result<Vec<(Bytes, Bytes)>, storage::Error>,
     read: &mut u64,
 ) -> Result<Vec<(Key, Bytes)>, Halt> {
     let mut found = Vec::new();
@@ -75,7 +75,7 @@ pub(super) fn merge<'a>(
     let mut from = range.from.as_bytes().to_vec();
     let mut page = range.limit.clamp(1, PAGE_ROWS);
     loop {
-        let stored = tables.scan(&from, range.to.as_bytes(), page)?;
+        let stored = scan_stored(&from, range.to.as_bytes(), page)?;
         *read += u64::try_from(stored.len()).unwrap_or(0);
         let last_page = stored.len() < page;
         let next = stored.last().map(|(key, _)| successor(key));
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_scan_matches_a_model_map_after_any_writes_deletes_checkpoints_and_scans() {
         let tables = Tables::open(Arc::new(SimDisk::new(1)), Path::new("/t"), Options::default()).unwrap();
-        let (random, mut overlay) = (SimEntropy::new(1), Overlay::default());
+        let (random, mut overlay) = (SimEntropy::new(1), Overlay::new(engine::partition::DIGEST_ROW));
         let (mut rows, mut committed, mut skips) = (BTreeMap::new(), (0, BTreeMap::new()), 0);
         for index in 1..20_000 {
             let (row, value) =

@@ -8,11 +8,10 @@ use std::collections::VecDeque;
 use archive::objects::LogEntry;
 use archive::writer::{needs_run, next_segment};
 use bytes::Bytes;
-use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
-use engine::partition::command::{Command, Moment, RequestId};
+use engine::partition::command::{Command, RequestId};
 use engine::partition::maintenance::{self, EntryHeader, Maintenance, Operation};
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use prost::Message;
 use storage::tables::snapshot::Rows;
 
@@ -40,10 +39,10 @@ pub struct MaintenanceStatus {
     pub last_command: u64,
     /// Time of the first retained command other than a progress record.
     #[prost(message, optional, tag = "4")]
-    pub pending_since: Option<Moment>,
+    pub pending_since: Option<StoredTimestamp>,
     /// The log's current time.
     #[prost(message, required, tag = "5")]
-    pub now: Moment,
+    pub now: StoredTimestamp,
     /// Index of the last snapshot that this replica has sent to another. If that one leads before the archive reaches
     /// this index, it leaves a gap.
     #[prost(uint64, tag = "6")]
@@ -88,17 +87,19 @@ pub struct Signals {
     pub backup: Option<u64>,
     /// Index of the last barrier.
     pub barrier: u64,
+    /// The version of the hub's limits that dispatch needs, to know which activities wait for the backup.
+    pub limits_version: u64,
 }
 
 /// What an archive lacked when the backup was moved or disabled. Only the leader has it, and only in memory.
 #[derive(Debug)]
-pub struct Remainder {
+pub struct UnarchivedTail {
     /// The state before that change.
     pub state: Maintenance,
     /// From `progress.upto + 1` to the entry before the change.
     pub entries: Vec<LogEntry>,
     /// The time of the change.
-    pub through: Moment,
+    pub through: StoredTimestamp,
 }
 
 #[derive(Debug, Default)]
@@ -115,7 +116,7 @@ pub(super) struct Retained {
     has_changed: bool,
     /// Whether the link gate was closed at the last check.
     is_gated: bool,
-    remainder: Option<Box<Remainder>>,
+    unarchived_tail: Option<Box<UnarchivedTail>>,
 }
 
 impl Retained {
@@ -125,18 +126,28 @@ impl Retained {
         Self { bytes: entries.iter().map(weight).sum(), entries, last_command: applied, ..Self::default() }
     }
 
-    /// The remainder of an archive that the entry at `index` leaves, unless that has a gap or a fork.
-    fn remainder_before(&self, index: u64, header: &EntryHeader, state: &Maintenance) -> Option<Remainder> {
+    /// The unarchived tail of an archive that the entry at `index` leaves, unless that has a gap or a fork.
+    fn unarchived_tail_before(
+        &self,
+        index: u64,
+        header: &EntryHeader,
+        state: &Maintenance,
+    ) -> Option<UnarchivedTail> {
         let (Some(Operation::Configure(next)), Some(through)) = (header.operation(), header.at) else {
             return None;
         };
         let is_left = next.generation > state.config.generation && next.url != state.config.url;
         let is_whole = !needs_run(&state.progress, index - self.entries.len() as u64);
-        (is_left && is_whole && state.is_archiving() && !state.is_contested()).then(|| Remainder {
+        (is_left && is_whole && state.is_archiving() && !state.is_contested()).then(|| UnarchivedTail {
             state: state.clone(),
             entries: self.entries.iter().cloned().collect(),
             through,
         })
+    }
+
+    /// See [`Maintenance::erased`].
+    pub(super) fn erased(&self) -> u64 {
+        self.state.as_ref().map_or(0, |state| state.erased)
     }
 
     fn keep_last(&mut self, count: u64) {
@@ -173,9 +184,9 @@ impl Partition {
         };
         let retained = &mut self.retained;
         if self.leader.is_none() {
-            retained.remainder = None;
-        } else if let Some(remainder) = retained.remainder_before(id.index, &header, &state) {
-            retained.remainder = Some(Box::new(remainder));
+            retained.unarchived_tail = None;
+        } else if let Some(unarchived_tail) = retained.unarchived_tail_before(id.index, &header, &state) {
+            retained.unarchived_tail = Some(Box::new(unarchived_tail));
         }
         retained.has_changed |= header.operation().is_some_and(|operation| state.apply(operation, id.index));
         if is_command(&header) {
@@ -236,7 +247,7 @@ impl Partition {
         let Request::Partition(Command::Maintain(command)) = request else {
             let is_refused = self.is_frozen()
                 && request.raises().is_none()
-                && (self.retained.is_gated || !self.is_repair(request))
+                && (self.retained.is_gated || !(self.is_repair(request) || self.is_incoming(request)))
                 && !mutants::active("frozen-leader-accepts-commands");
             if is_refused {
                 refuse(tickets, &Unavailable::Frozen, outputs);
@@ -282,7 +293,7 @@ impl Partition {
             .state
             .iter()
             .flat_map(|it| &it.freezes)
-            .any(|reason| RecoveryJob::frozen_by(reason).is_some())
+            .any(|reason| engine::recovery::frozen_by(reason).is_some())
     }
 
     /// Whether a client writes under the id of the recovery that alone freezes this partition.
@@ -296,6 +307,17 @@ impl Partition {
             Command::StorePayload(_) => self.is_frozen_by_recovery(),
             _ => command.request_mut().and_then(|id| id.as_ref()?.passes_freeze()) == Some(reason),
         }
+    }
+
+    /// Whether the request fills a partition that is frozen for that purpose.
+    fn is_incoming(&self, request: &Request) -> bool {
+        matches!(request, Request::Partition(Command::Install(_) | Command::StorePayload(_)))
+            && self
+                .retained
+                .state
+                .iter()
+                .flat_map(|it| &it.freezes)
+                .any(|it| it == maintenance::FROZEN_INCOMING)
     }
 
     /// Freezes the leadership while another cluster may own the hub.
@@ -334,6 +356,7 @@ impl Partition {
             is_frozen: self.retained.is_gated || !state.freezes.is_empty(),
             backup,
             barrier: state.barrier,
+            limits_version: state.config.limits_version,
         })
     }
 
@@ -356,9 +379,9 @@ impl Partition {
         next_segment(&self.retained.entries, bytes_max)
     }
 
-    /// The remainder of the archive that the partition has left last.
-    pub fn take_remainder(&mut self) -> Option<Box<Remainder>> {
-        self.retained.remainder.take()
+    /// The unarchived tail of the archive that the partition has left last.
+    pub fn take_unarchived_tail(&mut self) -> Option<Box<UnarchivedTail>> {
+        self.retained.unarchived_tail.take()
     }
 
     /// The checkpointed rows, if they contain `index`. Otherwise starts a checkpoint, and the caller tries again.

@@ -213,8 +213,8 @@ pub enum Event {
         request: Box<Request>,
         /// Identifies the waiting caller.
         ticket: Option<Ticket>,
-        /// The sender has already found that the command [joins](crate::joining::joins) others.
-        is_joinable: bool,
+        /// The sender has already found that the command [joins](crate::batching::is_batchable) others.
+        is_known_batchable: bool,
     },
     /// A read.
     Query {
@@ -303,7 +303,7 @@ impl Event {
 
     /// Builds [`Self::Command`]. The request is boxed because it is twice as large as any other event.
     pub fn asked(request: Request, ticket: Option<Ticket>) -> Self {
-        Self::Command { request: Box::new(request), ticket, is_joinable: false }
+        Self::Command { request: Box::new(request), ticket, is_known_batchable: false }
     }
 }
 
@@ -331,7 +331,7 @@ pub struct StoreOutput {
 
 /// A released effect. The driver performs effects in order.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Perform {
+pub enum ReleasedEffect {
     /// Offer an orchestrator turn to workers.
     OfferTurn {
         /// The instance.
@@ -349,6 +349,8 @@ pub enum Perform {
         name: Text,
         /// Its version, or empty.
         version: Text,
+        /// It is to fail once no worker runs it.
+        is_cancelled: bool,
     },
     /// Offer an entity's batch to workers.
     OfferBatch(EntityId),
@@ -414,7 +416,7 @@ pub struct Outputs {
     /// Raft messages, to be sent immediately.
     pub messages: Vec<(u64, Bytes)>,
     /// Effects to perform, in order.
-    pub perform: Vec<Perform>,
+    pub perform: Vec<ReleasedEffect>,
     /// Replies and query results, by ticket.
     pub settled: Vec<(Ticket, Settled)>,
     /// Replicas that the log cannot catch up, which need a snapshot of the current tables. Repeated on each tick until

@@ -53,7 +53,6 @@ pub const ALL: &[&str] = &[
     "clock-trusted-after-any-downtime",
     "clock-jump-followed-at-once",
     "node-lease-by-the-wall-clock",
-    "joined-before-all-know-it",
     "lock-request-overtakes",
     "batch-of-lost-entries-accepted",
     "only-voter-listens-to-nobody",

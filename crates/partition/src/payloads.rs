@@ -1,12 +1,12 @@
-//! Extracts a command's large payloads for upload, leaving references ([`engine::payload`]).
+//! Packs a command's values, and extracts the large ones for upload, leaving references ([`engine::payload`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::limits::{PAYLOAD_BYTES_MIN, PAYLOAD_PART_BYTES_MAX};
+use engine::limits::{PAYLOAD_BYTES_MIN, PAYLOAD_PART_BYTES_MAX, PAYLOAD_RETENTION};
 use engine::partition::command::{Command, StorePayload};
-use engine::payload::{self, PayloadHash, Reference};
+use engine::payload::{self, PayloadHash, Reference, packed};
 
 /// Thresholds for out-of-line payloads. The simulator uses tiny ones.
 #[derive(Debug, Clone, Copy)]
@@ -17,6 +17,16 @@ pub struct PayloadThresholds {
     pub part_bytes: usize,
     /// How long an unreferenced part is retained.
     pub keep: Duration,
+    /// Whether values are compressed.
+    pub packs: bool,
+}
+
+impl PayloadThresholds {
+    /// The thresholds for a cluster of this version.
+    #[must_use]
+    pub fn at_version(self, cluster_version: u32) -> Self {
+        Self { packs: cluster_version >= packed::PACKED_SINCE, ..self }
+    }
 }
 
 /// Space reserved for a part's key and checksum. Table page sizes are powers of two, so one excess byte would double
@@ -28,7 +38,8 @@ impl Default for PayloadThresholds {
         Self {
             above_bytes: PAYLOAD_BYTES_MIN,
             part_bytes: PAYLOAD_PART_BYTES_MAX - PAGE_HEAD_BYTES,
-            keep: Duration::from_secs(30),
+            keep: PAYLOAD_RETENTION,
+            packs: false,
         }
     }
 }
@@ -69,22 +80,24 @@ pub fn part_of(reference: Reference, offset: usize, part: Bytes, apart: PayloadT
         hash: Bytes::copy_from_slice(&reference.hash.0),
         bytes: reference.bytes,
         offset: u32::try_from(offset).unwrap_or(u32::MAX),
-        part,
+        part: if apart.packs { packed::pack_part(part) } else { part },
         keep_ms: u64::try_from(apart.keep.as_millis()).unwrap_or(u64::MAX),
     }
 }
 
-/// Extracts a command's large payloads, deduplicated by content.
+/// Extracts a command's large payloads, deduplicated by content, and packs the others.
 pub fn take_out(command: &mut Command, apart: PayloadThresholds) -> Vec<Payload> {
     let mut taken: Vec<Payload> = Vec::new();
     let mut known = BTreeSet::new();
-    payload::visit_texts(command, &mut |text| {
+    command.visit_texts(&mut |text| {
         if payload::is_held_apart(text, apart.above_bytes) {
             let payload = Payload::of(std::mem::take(text));
             *text = payload.reference.to_text();
             if known.insert(payload.reference) {
                 taken.push(payload);
             }
+        } else if apart.packs {
+            packed::pack(text);
         }
     });
     taken

@@ -2,50 +2,43 @@
 
 use std::collections::BTreeMap;
 
-use engine::event::{ActionKind, EventKind, HistoryEvent};
+use engine::event::ActionKind;
 use engine::id::LogId;
 use engine::limits;
-use engine::partition::command::{Command, LockRoute, OperationActionKind};
+use engine::partition::command::{CarriedEvents, Command, LockRoute};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
 use engine::partition::invariants;
 use engine::time::Timestamp;
 
+use super::batching::is_batchable;
 use super::core::{Halt, LogSpace, Partition};
-use super::joining::joins;
 use super::leader::AwaitingCommit;
 use super::machine::{Applied, Entry, Machine};
-use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unavailable};
+use super::messages::{Outcome, Outputs, ReleasedEffect, Request, Settled, Ticket, Unavailable};
 use super::mutants;
 use crate::dispatch::{Ended, Work};
-
-/// The first cluster version in which a purge may have a filter.
-pub const PURGE_FILTER_SINCE: u32 = 3;
-/// The first cluster version in which a signal keeps its trace context.
-const SIGNAL_TRACE_SINCE: u32 = 4;
-/// The first cluster version in which a lock request is ordered after its orchestration's earlier messages.
-const LOCK_WAY_SINCE: u32 = 4;
 
 impl Partition {
     pub(super) fn on_command(
         &mut self,
-        (mut request, is_joinable): (Request, bool),
+        (mut request, is_known_batchable): (Request, bool),
         ticket: Option<Ticket>,
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if self.tuning.agreed.cluster_version() < SIGNAL_TRACE_SINCE {
-            drop_signal_traces(&mut request);
+        if self.paused.pauses > 0 || !self.paused.commands.is_empty() {
+            self.paused.commands.push((request, ticket));
+            return Ok(());
         }
-        if self.tuning.agreed.cluster_version() >= LOCK_WAY_SINCE
-            && !mutants::active("lock-request-overtakes")
-        {
+        if !mutants::active("lock-request-overtakes") {
             choose_lock_way(&mut request);
         }
         if let Request::Partition(Command::CompleteEntityBatch(result)) = &mut request {
             self.adopt_batch_result(result);
         }
-        let joins = is_joinable || matches!(&request, Request::Partition(command) if joins(command));
-        if !joins {
+        let is_batchable =
+            is_known_batchable || matches!(&request, Request::Partition(command) if is_batchable(command));
+        if !is_batchable {
             self.propose_joined(now, outputs)
                 .inspect_err(|halt| refuse(&[ticket], &self.why_not(halt.to_string()), outputs))?;
         }
@@ -55,28 +48,34 @@ impl Partition {
             Some(_) => None,
         };
         match (refusal, request) {
-            (None, Request::Partition(Command::CompleteActivity(outcome))) if joins => {
-                self.joined.activities.push(outcome, ticket);
+            (None, Request::Partition(Command::CompleteActivity(outcome))) if is_batchable => {
+                self.batched.activities.push(outcome, ticket);
                 self.propose_joined_if_full(now, outputs)
             }
-            (None, Request::Partition(Command::CompleteOrchestrationTurn(turn))) if joins => {
-                self.joined.turns.push(turn, ticket);
+            (None, Request::Partition(Command::CompleteOrchestrationTurn(turn))) if is_batchable => {
+                self.batched.turns.push(turn, ticket);
                 self.propose_joined_if_full(now, outputs)
             }
-            (None, Request::Partition(Command::Purge(mut purge))) => {
-                // An older node would ignore the filter and purge too much. A requester that
-                // filters by age already knows that there is no such node, even if this replica
-                // does not.
-                let is_early = self.tuning.agreed.cluster_version() < PURGE_FILTER_SINCE;
-                purge.only.take_if(|only| is_early && only.ended_for_seconds == 0);
-                self.propose(Request::Partition(Command::Purge(purge)), ticket, now, outputs)
+            (None, mut request) => {
+                self.locate_carried_events(&mut request)
+                    .inspect_err(|halt| refuse(&[ticket], &Unavailable::Halted(halt.to_string()), outputs))?;
+                self.propose(self.as_own(request), ticket, now, outputs)
             }
-            (None, request) => self.propose(self.as_own(request), ticket, now, outputs),
             (Some(why), _) => {
                 refuse(&[ticket], &why, outputs);
                 Ok(())
             }
         }
+    }
+
+    fn locate_carried_events(&mut self, request: &mut Request) -> Result<(), Halt> {
+        let version = self.tuning.cluster_version.get();
+        if let Request::Partition(Command::CompleteOrchestrationTurn(turn)) = request
+            && let Some(carried) = self.see(|rows| CarriedEvents::find(rows, version, turn))?
+        {
+            carried.replace_in(turn);
+        }
+        Ok(())
     }
 
     /// Applies the command at the next log position, then proposes it. If the proposal is refused, the working set is
@@ -114,7 +113,7 @@ impl Partition {
         let ceiling =
             self.ceiling.filter(|_| self.machine == Machine::Catalog && !self.group.is_lone_voter());
         let at = self.last_at.max(ceiling.map_or(now, |ceiling| now.min(ceiling)));
-        let entry = self.machine.entry(at, self.tuning.agreed.cluster_version(), request);
+        let entry = self.machine.entry(at, self.tuning.cluster_version.get(), request);
         let data = entry.encode();
         if data.len() > limits::ENTRY_BYTES_MAX {
             let why = Unavailable::TooLarge { bytes: data.len(), bytes_max: limits::ENTRY_BYTES_MAX };
@@ -140,7 +139,7 @@ impl Partition {
         self.last_at = at;
         self.applied = place;
         let changed = self.overlay.push(place, self.rows.take_changes());
-        self.committing.on_proposed(changed);
+        self.commit_backlog.on_proposed(changed);
         self.sum_up(place)?;
         self.dirty_since.get_or_insert(now);
         let replies = applied.effects.iter().filter_map(|effect| match effect {
@@ -211,34 +210,34 @@ impl Partition {
             match effect {
                 Effect::OfferTurn { instance, name, version } => {
                     debug_assert_eq!(durability, Durability::Proposed, "turns have no outside effect");
-                    outputs.perform.push(Perform::OfferTurn { instance, name, version });
+                    outputs.perform.push(ReleasedEffect::OfferTurn { instance, name, version });
                 }
                 Effect::OfferBatch { entity } => {
                     debug_assert_eq!(durability, Durability::Proposed, "batches have no outside effect");
-                    outputs.perform.push(Perform::OfferBatch(entity));
+                    outputs.perform.push(ReleasedEffect::OfferBatch(entity));
                 }
-                Effect::OfferActivity { activity, name, version } => {
-                    let offer = Perform::OfferActivity { activity, name, version };
+                Effect::OfferActivity { activity, name, version, is_cancelled } => {
+                    let offer = ReleasedEffect::OfferActivity { activity, name, version, is_cancelled };
                     match self.tuning.activities {
                         Durability::Proposed => outputs.perform.push(offer),
-                        Durability::Committed => leader.hold(index, AwaitingCommit::Perform(offer)),
+                        Durability::Committed => leader.hold_effect(index, offer),
                     }
                 }
                 // The matcher treats this like an accepted result.
                 Effect::WithdrawTurn { instance } => {
-                    outputs.perform.push(Perform::TurnEnded(instance, Ended::Accepted));
+                    outputs.perform.push(ReleasedEffect::TurnEnded(instance, Ended::Accepted));
                 }
                 Effect::WithdrawBatch { entity } => {
-                    outputs.perform.push(Perform::BatchEnded(entity, Ended::Accepted));
+                    outputs.perform.push(ReleasedEffect::BatchEnded(entity, Ended::Accepted));
                 }
                 Effect::HoldTurn { instance, first_reason } => {
                     if let Some(reason) = first_reason {
-                        leader.hold(index, AwaitingCommit::Perform(Perform::InstanceHeld(instance, reason)));
+                        leader.hold_effect(index, ReleasedEffect::InstanceHeld(instance, reason));
                     }
                 }
                 Effect::WithdrawActivity { activity } => {
-                    let ended = Perform::ActivityEnded(activity, Ended::Accepted);
-                    leader.hold(index, AwaitingCommit::Perform(ended));
+                    let ended = ReleasedEffect::ActivityEnded(activity, Ended::Accepted);
+                    leader.hold_effect(index, ended);
                 }
                 Effect::Reply(reply) => {
                     let Some(ticket) = tickets.next().flatten() else { continue };
@@ -253,18 +252,16 @@ impl Partition {
                 }
                 Effect::Send { to, upto } => leader.hold(index, AwaitingCommit::Send { to, upto }),
                 Effect::Acknowledge { to, upto } => {
-                    leader.hold(index, AwaitingCommit::Perform(Perform::Acknowledge { to, upto }));
+                    leader.hold_effect(index, ReleasedEffect::Acknowledge { to, upto });
                 }
                 Effect::InstanceChanged { instance, status } => {
-                    leader.hold(index, AwaitingCommit::Perform(Perform::InstanceChanged(instance, status)));
+                    leader.hold_effect(index, ReleasedEffect::InstanceChanged(instance, status));
                 }
                 Effect::ScheduleMoved(name, next) => {
-                    leader.hold(index, AwaitingCommit::Perform(Perform::ScheduleMoved(name, next)))
+                    leader.hold_effect(index, ReleasedEffect::ScheduleMoved(name, next))
                 }
-                Effect::StartDropped(id) => {
-                    leader.hold(index, AwaitingCommit::Perform(Perform::StartDropped(id)))
-                }
-                Effect::FeedGrew(by) => leader.hold(index, AwaitingCommit::Perform(Perform::FeedGrew(by))),
+                Effect::StartDropped(id) => leader.hold_effect(index, ReleasedEffect::StartDropped(id)),
+                Effect::FeedGrew(by) => leader.hold_effect(index, ReleasedEffect::FeedGrew(by)),
                 // The end of the hold restarts the leadership, which derives the effect again.
                 Effect::WakeAt(_) if self.tuning.time.is_held() => {}
                 Effect::WakeAt(at) => leader.wake_at(at),
@@ -293,7 +290,7 @@ impl Partition {
         let mut sends = BTreeMap::new();
         while let Some(held) = self.leader.as_mut().and_then(|leader| leader.release(committed)) {
             match held {
-                AwaitingCommit::Perform(perform) => outputs.perform.push(perform),
+                AwaitingCommit::Effect(perform) => outputs.perform.push(perform),
                 AwaitingCommit::Settle(ticket, settled) => outputs.settled.push((ticket, settled)),
                 AwaitingCommit::Send { to, upto } => {
                     let most = sends.entry(to).or_insert(upto);
@@ -302,25 +299,6 @@ impl Partition {
             }
         }
         sends.into_iter().try_for_each(|(to, upto)| self.send_upto(to, upto, outputs))
-    }
-}
-
-/// An older node would store a signal without its trace context, and its rows would diverge. Messages are unchanged:
-/// one with a context comes from a partition that knows that there is no such node.
-fn drop_signal_traces(request: &mut Request) {
-    let drop_trace = |event: &mut HistoryEvent| {
-        if let Some(EventKind::EntityOperationSignaled(signal)) = &mut event.kind {
-            signal.trace = None;
-        }
-    };
-    if let Request::Partition(Command::SignalEntity(signal)) = request {
-        drop_trace(&mut signal.event);
-    } else if let Request::Partition(Command::CompleteEntityBatch(batch)) = request {
-        for action in &mut batch.actions {
-            if let Some(OperationActionKind::Signal(signal)) = &mut action.kind {
-                drop_trace(&mut signal.event);
-            }
-        }
     }
 }
 
@@ -340,7 +318,7 @@ pub(super) fn refuse(tickets: &[Option<Ticket>], why: &Unavailable, outputs: &mu
 
 /// The outcome of a worker's result, reported before its effects. `None` if its payloads must be
 /// uploaded again, after which it is resubmitted.
-fn ended(work: Work, reply: &Reply, effects: &Effects) -> Option<Perform> {
+fn ended(work: Work, reply: &Reply, effects: &Effects) -> Option<ReleasedEffect> {
     let holds = |effect: &Effect| matches!((effect, &work), (Effect::HoldTurn { instance: held, .. }, Work::Turn { instance }) if held == instance);
     let ended = match reply {
         Reply::Refused(Refusal::PayloadMissing) => return None,
@@ -350,8 +328,8 @@ fn ended(work: Work, reply: &Reply, effects: &Effects) -> Option<Perform> {
         _ => Ended::Refused,
     };
     Some(match work {
-        Work::Turn { instance } => Perform::TurnEnded(instance, ended),
-        Work::Activity { key } => Perform::ActivityEnded(key, ended),
-        Work::Batch { entity } => Perform::BatchEnded(entity, ended),
+        Work::Turn { instance } => ReleasedEffect::TurnEnded(instance, ended),
+        Work::Activity { key } => ReleasedEffect::ActivityEnded(key, ended),
+        Work::Batch { entity } => ReleasedEffect::BatchEnded(entity, ended),
     })
 }

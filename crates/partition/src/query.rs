@@ -8,7 +8,7 @@ use std::ops::Range;
 pub use control::replicas::ReplicationProgress;
 use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
-use engine::partition::command::{Parent, Rewind};
+use engine::partition::command::{OperationResult, Parent, RequestId, Rewind};
 use engine::partition::entities::signals::{SignalsPage, SignalsScan};
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use engine::partition::maintenance::{self, ParkedId, ParkedMessage};
@@ -25,6 +25,7 @@ use engine::partition::{collections, relations, singletons};
 use engine::time::Timestamp;
 use prost::Message as _;
 
+use crate::activity_probe::ActivityProbe;
 use crate::dispatch::WorkerCoverage;
 use crate::maintenance::MaintenanceStatus;
 use crate::messages::Unavailable;
@@ -118,25 +119,27 @@ queries! {
     Instance { instance: InstanceId, with_values: bool } -> Option<Box<InstanceView>>;
     /// A page of instances, ordered by id.
     Instances { filter: InstancesFilter, after: Option<InstanceId>, limit: usize } -> InstancesPage;
-    /// One bounded step of a search. Without a limit it only counts. Needs cluster version `search.since()`.
+    /// One bounded step of a search. Without a limit it only counts.
     Search { search: Box<search::Search>, after: Option<InstanceId>, limit: Option<usize> } -> Matches;
     /// A page of an instance's history that skips `after` events. `None` if the instance does not exist.
     History { instance: InstanceId, after: u64, limit: usize } -> Option<HistoryPage>;
-    /// A page of an instance's children, ordered by the step that created them. Needs cluster version 4.
+    /// A page of an instance's children, ordered by the step that created them.
     Children { instance: InstanceId, after: Option<Parent>, limit: usize } -> Vec<Child>;
     /// A page of the instances that ended within `span`, ordered by end time and id.
     Finished { span: Range<Timestamp>, after: Option<(Timestamp, InstanceId)>, limit: usize } -> Vec<view::Finished>;
     /// One entity.
     Entity { entity: EntityId, with_state: bool } -> Option<Box<EntityView>>;
+    /// The result of a client's entity call, if it has one.
+    CallResult(RequestId) -> Option<OperationResult>;
     /// A page of entities, ordered by id.
     Entities { filter: EntitiesFilter, after: Option<EntityId>, limit: usize } -> EntitiesPage;
     /// A page of locked entities and their waiters, ordered by id.
     Locks { after: Option<EntityId>, limit: usize } -> Vec<LockedEntity>;
-    /// What a rewind or reset would do. Needs cluster version 6.
+    /// What a rewind or reset would do.
     RewindPreview(Box<Rewind>) -> Preview;
-    /// The external events of a child that a reset would discard. Needs cluster version 6.
+    /// The external events of a child that a reset would discard.
     ReceivedEvents(Box<Child>) -> Box<Received>;
-    /// A page of an entity's scheduled signals. Needs cluster version 6.
+    /// A page of an entity's scheduled signals.
     Signals(SignalsScan) -> SignalsPage;
     /// Instances by status.
     Counts -> view::Counts;
@@ -152,19 +155,21 @@ queries! {
     FeedLetters { subscription: String, after: u64, limit: usize } -> Vec<DeadLetter>;
     /// Whether workers at another site could run the partition's work.
     Fitness(WorkerCoverage) -> WorkerCoverage;
-    /// Dictionaries and queues. Needs cluster version 5.
+    /// The open activities of an instance. It may record a heartbeat.
+    Activities(Box<ActivityProbe>) -> Box<ActivityProbe>;
+    /// Dictionaries and queues.
     Collections(Box<collections::Read>) -> Box<collections::ReadResult>;
     /// A singleton's holder. `None` if it is free.
     Singleton { name: String } -> Option<singletons::Singleton>;
-    /// Freezes and archive progress. Needs cluster version 5.
+    /// Freezes and archive progress.
     Maintenance -> Box<MaintenanceStatus>;
-    /// A page of parent, child, lock and call relations, at a cursor. Needs cluster version 5.
+    /// A page of parent, child, lock and call relations, at a cursor.
     Relations(bytes::Bytes) -> relations::FactsPage;
-    /// The cursors of the message channels. Needs cluster version 5.
+    /// The cursors of the message channels.
     Cursors -> Vec<maintenance::Cursors>;
-    /// A page of the parked messages after this one. Needs cluster version 5.
+    /// A page of the parked messages after this one.
     Parked(ParkedId) -> Vec<ParkedMessage>;
-    /// The newest purge records, optionally of one instance or entity. Needs cluster version 5.
+    /// The newest purge records, optionally of one instance or entity.
     Purges { id: Option<String>, limit: u32 } -> Vec<PurgeRecord>;
 
     // Queries of any Raft group.
@@ -186,7 +191,7 @@ queries! {
     Leases -> Vec<catalog::Lease>;
     /// The latest changes of a hub's lease, oldest first.
     LeaseChanges { hub: HubId } -> Vec<catalog::LeaseChange>;
-    /// Operations awaiting two-person approval, ordered by number. Needs cluster version 2.
+    /// Operations awaiting two-person approval, ordered by number.
     Approvals -> Vec<catalog::Approval>;
     /// Health reports.
     Reports -> Vec<catalog::health::Report>;
@@ -194,15 +199,15 @@ queries! {
     Credentials -> Vec<catalog::CredentialView>;
     /// A page of the audit log, ordered by number.
     AuditEvents { after: u64, limit: usize } -> catalog::AuditPage;
-    /// The default backup and the restores. Needs cluster version 5.
+    /// The default backup and the restores.
     Backups -> Box<catalog::backup::Backups>;
-    /// Rolling upgrades. Needs cluster version 5.
+    /// Rolling upgrades.
     Upgrades -> Vec<catalog::upgrade::Upgrade>;
-    /// Recoveries from quorum loss. Needs cluster version 5.
+    /// Recoveries from quorum loss.
     Recoveries -> Vec<catalog::recovery::RecoveryJob>;
-    /// Hosted services. Needs cluster version 5.
+    /// Hosted services.
     Services -> Vec<catalog::services::Service>;
-    /// Faults and drills, with the report of the drill that has this id. Needs cluster version 5.
+    /// Faults and drills, with the report of the drill that has this id.
     Drills(u64) -> catalog::drills::Drills;
 
     @shared_results
@@ -211,6 +216,8 @@ queries! {
     DueSchedules { after: Option<(Timestamp, String)>, limit: usize } -> Schedules;
     /// One hub's app lease. An older node returns all leases.
     Lease { hub: HubId } -> Leases;
+    /// The hub of this name, deleted or not. An older node returns all hubs.
+    Hub { name: String } -> Hubs;
 }
 
 impl Query {
@@ -223,6 +230,7 @@ impl Query {
             | Self::History { .. }
             | Self::Collections(_)
             | Self::Entity { .. }
+            | Self::CallResult(_)
             | Self::Schedule { .. }
             | Self::Schedules { .. }
             | Self::DueSchedules { .. } => Self::Within(bytes_max, Box::new(self)),
@@ -252,6 +260,7 @@ impl QueryResult {
             }
             Self::History(Some(page)) => page.events.iter().map(|recorded| recorded.event.len()).sum(),
             Self::Entity(Some(entity)) => entity.state.as_ref().map_or(0, String::len),
+            Self::CallResult(Some(result)) => result.encoded_len(),
             Self::Collections(result) => result.encoded_len(),
             Self::Schedule(Some(schedule)) => of_schedule(schedule),
             Self::Schedules(schedules) => schedules.iter().map(of_schedule).sum(),

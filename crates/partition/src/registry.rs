@@ -76,7 +76,12 @@ impl ReplicaRegistry {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
                 Some((replica_handle, address)) => deliver((&replica_handle, &address), from, message),
-                None => return Some(Frame { kind: Some(Kind::Raft(message)), agreed: frame.agreed }),
+                None => {
+                    return Some(Frame {
+                        kind: Some(Kind::Raft(message)),
+                        cluster_version: frame.cluster_version,
+                    });
+                }
             },
             Some(Kind::Rows(part)) => copies.send(SnapshotJob::Part { from, part }),
             Some(Kind::RowsTaken(taken)) => copies.send(SnapshotJob::Taken { from, taken }),
@@ -85,7 +90,7 @@ impl ReplicaRegistry {
                 let here = self.get(HubId(hub), PartitionId(partition));
                 here.inspect(|(_, address)| address.send(Event::PeerChanged));
             }
-            kind => return Some(Frame { kind, agreed: frame.agreed }),
+            kind => return Some(Frame { kind, cluster_version: frame.cluster_version }),
         }
         None
     }

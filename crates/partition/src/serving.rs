@@ -1,4 +1,4 @@
-//! The deadline of the node lease, as replicas see it. `node::cluster::node_lease` renews it.
+//! The deadline of the node lease, as replicas see it. `node::cluster::lease_renewal` renews it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

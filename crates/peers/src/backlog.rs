@@ -140,11 +140,11 @@ impl SendBacklog {
 #[cfg(test)]
 mod tests {
     use runtime::transport::frame::{Frame, Work, WorkerGone};
-    use runtime::transport::links::Carrier;
+    use runtime::transport::links::Transport;
 
     use super::*;
 
-    /// A carrier that accepts a set number of frames and records whether it was cut.
+    /// A transport that accepts a set number of frames and records whether it was cut.
     #[derive(Debug, Default)]
     struct Narrow(Mutex<(usize, Vec<u64>)>, AtomicBool);
 
@@ -158,7 +158,7 @@ mod tests {
         }
     }
 
-    impl Carrier for Narrow {
+    impl Transport for Narrow {
         fn cut(&self, _node: NodeId) {
             self.1.store(true, Ordering::Relaxed);
         }

@@ -138,7 +138,7 @@ impl Drop for Caller {
 mod tests {
     use engine::partition::view::{HistoryPage, RecordedEvent};
     use runtime::transport::frame::Frame;
-    use runtime::transport::links::{Carrier, Lane, Links};
+    use runtime::transport::links::{Lane, Links, Transport};
 
     use super::*;
 
@@ -146,7 +146,7 @@ mod tests {
     #[derive(Debug)]
     struct Full;
 
-    impl Carrier for Full {
+    impl Transport for Full {
         fn send(&self, _to: NodeId, _lane: Lane, _frame: Frame) -> bool {
             false
         }

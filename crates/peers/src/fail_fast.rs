@@ -10,7 +10,7 @@ use engine::catalog::CATALOG;
 use engine::id::PartitionId;
 use tokio::time::Instant;
 
-use super::gateway::Gateway;
+use super::endpoint::Endpoint;
 use super::hold;
 use super::routing::Key;
 
@@ -43,21 +43,14 @@ pub fn cause() -> Option<Key> {
     current()?.cause.get().copied()
 }
 
-impl Gateway {
-    /// Replaces the groups for which requests fail fast.
-    pub fn set_lost_quorums(&self, groups: BTreeSet<Key>) {
-        self.lost_quorums.send_replace(groups);
-    }
-
-    /// Resolves once the current request should give up on a group that has no leader.
-    pub(super) async fn until_quorum_lost(&self, key: Key) {
-        let Some(scope) = current() else { return std::future::pending().await };
-        tokio::time::sleep_until(scope.not_before).await;
-        let (mut lost, catalog) = (self.lost_quorums.subscribe(), (CATALOG, PartitionId(0)));
-        // Without the seed nodes, node leases expire and even a group with a quorum has no active leader.
-        let is_lost =
-            |lost: &BTreeSet<Key>| lost.contains(&key) || (lost.contains(&catalog) && !self.serves());
-        let is_own = lost.wait_for(is_lost).await.is_ok_and(|lost| lost.contains(&key));
-        scope.cause.get_or_init(|| if is_own { key } else { catalog });
-    }
+/// Resolves once the current request should give up on a group that has no leader.
+pub(super) async fn until_quorum_lost(endpoint: &Endpoint, key: Key) {
+    let Some(scope) = current() else { return std::future::pending().await };
+    tokio::time::sleep_until(scope.not_before).await;
+    let (mut lost, catalog) = (endpoint.lost_quorums.subscribe(), (CATALOG, PartitionId(0)));
+    // Without the seed nodes, node leases expire and even a group with a quorum has no active leader.
+    let is_lost =
+        |lost: &BTreeSet<Key>| lost.contains(&key) || (lost.contains(&catalog) && !endpoint.serves());
+    let is_own = lost.wait_for(is_lost).await.is_ok_and(|lost| lost.contains(&key));
+    scope.cause.get_or_init(|| if is_own { key } else { catalog });
 }

@@ -1,11 +1,11 @@
 //! Communication with the other nodes of the cluster.
 //!
 //! - [`net`]: carries `transport` frames over TCP. [`calls`]: encodes requests and replies.
-//! - [`identity`]: node certificates and joining.
-//! - [`gateway`], `caller`: serve peers' calls to local partitions.
+//! - [`credentials`]: a node's certificate and key. [`identity`]: issues them, and admits joining nodes.
+//! - [`gateway`], `caller`: serve peers' calls to local partitions. `endpoint`: what routes need of this node.
 //! - [`route`], [`routing`], `hold`, [`fail_fast`]: send calls to a partition's leader. `node_calls`: calls to a node itself.
 //! - `downloads`, [`bulk`]: limit large results and expensive calls.
-//! - [`work`]: dispatch to remote workers. `waits`: waits on remote instances.
+//! - [`gateway::work`]: dispatch to remote workers. `waits`: waits on remote instances.
 //!
 //! Frames may be lost when a session ends, but are never duplicated or reordered within one.
 //! `FrameHandler::lost` tells pending callers that no reply will arrive.
@@ -14,7 +14,9 @@ mod backlog;
 pub mod bulk;
 mod caller;
 pub mod calls;
+pub mod credentials;
 mod downloads;
+mod endpoint;
 pub mod fail_fast;
 pub mod gateway;
 pub mod hold;
@@ -29,6 +31,5 @@ pub mod route;
 pub mod routing;
 pub mod served_hub;
 pub mod waits;
-pub mod work;
 
 pub use self::refusal::Refusal;

@@ -21,7 +21,7 @@ use super::routing::Rank;
 
 /// Globally unique identity of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Out {
+pub(super) struct DeliveryKey {
     hub: HubId,
     hand_out: DeliveryId,
     partition: PartitionId,
@@ -29,7 +29,7 @@ pub(super) struct Out {
     kind: Kind,
 }
 
-impl From<&Token> for Out {
+impl From<&Token> for DeliveryKey {
     fn from(token: &Token) -> Self {
         let Token { hub, partition, epoch, hand_out, .. } = token;
         let kind = match token.task {
@@ -49,7 +49,7 @@ const RETAINED_MAX: usize = 20_000;
 
 /// The nodes through which a worker has responded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Responds {
+pub(super) enum ResponsePath {
     Unknown,
     Here,
     /// This node may miss its responses.
@@ -59,7 +59,7 @@ pub(super) enum Responds {
 #[derive(Debug)]
 struct Item {
     from: NodeId,
-    out: Option<Out>,
+    out: Option<DeliveryKey>,
     bytes: Bytes,
 }
 
@@ -72,13 +72,13 @@ struct Inner {
     slots: PerKind<u32>,
     shares: BTreeMap<NodeId, PerKind<u32>>,
     /// Items that the worker holds, by dispatching node, in delivery order.
-    out: BTreeMap<NodeId, PerKind<BTreeSet<Out>>>,
+    out: BTreeMap<NodeId, PerKind<BTreeSet<DeliveryKey>>>,
     /// Activities and entity batches that the worker holds without a slot.
-    retained: BTreeSet<Out>,
-    responds: Responds,
+    retained: BTreeSet<DeliveryKey>,
+    responds: ResponsePath,
     waiting: VecDeque<Item>,
     /// The latest activities that no completion has overtaken, in delivery order.
-    queued: VecDeque<(NodeId, Out)>,
+    queued: VecDeque<(NodeId, DeliveryKey)>,
     /// The last known leader of each partition, with its rank.
     leaders: BTreeMap<PartitionId, (Rank, NodeId)>,
     stream: Option<Waker>,
@@ -94,7 +94,7 @@ impl WorkerLimiter {
             shares: BTreeMap::new(),
             out: BTreeMap::new(),
             retained: BTreeSet::new(),
-            responds: Responds::Unknown,
+            responds: ResponsePath::Unknown,
             waiting: VecDeque::new(),
             queued: VecDeque::new(),
             leaders: BTreeMap::new(),
@@ -114,7 +114,7 @@ impl WorkerLimiter {
 
     /// Releases the slots of a node that has stopped dispatching.
     #[must_use = "nobody holds these any more"]
-    pub(super) fn gone(&self, node: NodeId) -> Vec<Out> {
+    pub(super) fn gone(&self, node: NodeId) -> Vec<DeliveryKey> {
         let mut inner = self.lock();
         inner.shares.remove(&node);
         let (gone, stays): (VecDeque<Item>, VecDeque<Item>) =
@@ -129,7 +129,7 @@ impl WorkerLimiter {
 
     /// Records a partition's new leader. Other nodes have forgotten their deliveries for it.
     #[must_use = "nobody hears of their answers"]
-    pub(super) fn led_by(&self, partition: PartitionId, (rank, node): (Rank, NodeId)) -> Vec<Out> {
+    pub(super) fn led_by(&self, partition: PartitionId, (rank, node): (Rank, NodeId)) -> Vec<DeliveryKey> {
         let mut inner = self.lock();
         let mut gone = Vec::new();
         if inner.leaders.get(&partition).is_some_and(|(known, _)| *known > rank) {
@@ -157,10 +157,15 @@ impl WorkerLimiter {
     /// Takes an incoming item. Returns whether it was accepted, and the items found to be completed
     /// elsewhere.
     #[must_use = "an item that is not taken must be given back"]
-    pub(super) fn arrived(&self, from: NodeId, out: Option<Out>, bytes: Bytes) -> (bool, Vec<Out>) {
+    pub(super) fn arrived(
+        &self,
+        from: NodeId,
+        out: Option<DeliveryKey>,
+        bytes: Bytes,
+    ) -> (bool, Vec<DeliveryKey>) {
         let mut inner = self.lock();
         // An item in flight during a leader change would never be reported as completed.
-        let is_forgotten = |out: Out| {
+        let is_forgotten = |out: DeliveryKey| {
             let leader = inner.leaders.get(&out.partition);
             leader.is_some_and(|(rank, node)| *node != from && *rank > Rank::from(out.epoch))
         };
@@ -176,8 +181,8 @@ impl WorkerLimiter {
     }
 
     /// Releases a completed or abandoned item.
-    pub(super) fn answered(&self, token: &Token, via: Responds) {
-        let out = Out::from(token);
+    pub(super) fn answered(&self, token: &Token, via: ResponsePath) {
+        let out = DeliveryKey::from(token);
         let mut inner = self.lock();
         let had = inner.out.values_mut().any(|outs| outs.of_mut(out.kind).remove(&out));
         inner.responds = inner.responds.max(via);
@@ -190,9 +195,12 @@ impl WorkerLimiter {
     }
 
     /// The activities and entity batches that the worker holds of a partition, and whether that is certain.
-    pub(super) fn running(&self, partition: PartitionId) -> (Vec<Out>, bool) {
+    pub(super) fn running(&self, partition: PartitionId) -> (Vec<DeliveryKey>, bool) {
         let inner = self.lock();
-        (inner.running().filter(|out| out.partition == partition).collect(), inner.responds == Responds::Here)
+        (
+            inner.running().filter(|out| out.partition == partition).collect(),
+            inner.responds == ResponsePath::Here,
+        )
     }
 
     pub(super) fn running_count(&self) -> usize {
@@ -201,16 +209,16 @@ impl WorkerLimiter {
 
     /// Forgets the items without a slot, if a failed node may have lost their results.
     #[must_use = "nobody holds these any more"]
-    pub(super) fn forget_uncertain(&self) -> Vec<Out> {
+    pub(super) fn forget_uncertain(&self) -> Vec<DeliveryKey> {
         let mut inner = self.lock();
-        if inner.responds == Responds::Here {
+        if inner.responds == ResponsePath::Here {
             return Vec::new();
         }
         std::mem::take(&mut inner.retained).into_iter().collect()
     }
 
     pub(super) fn expect_responses_anywhere(&self) {
-        self.lock().responds = Responds::Anywhere;
+        self.lock().responds = ResponsePath::Anywhere;
     }
 
     /// Lets [`Self::next`] return every waiting item.
@@ -220,7 +228,7 @@ impl WorkerLimiter {
 
     /// Each node's first activity that may have been waiting for this completed one.
     pub(super) fn queued_behind(&self, token: &Token) -> BTreeMap<NodeId, DeliveryId> {
-        let (completed, mut first) = (Out::from(token), BTreeMap::new());
+        let (completed, mut first) = (DeliveryKey::from(token), BTreeMap::new());
         if completed.kind != Kind::Activity {
             return first;
         }
@@ -254,7 +262,7 @@ impl WorkerLimiter {
         let mut inner = self.lock();
         let next = (0..inner.waiting.len()).find(|index| {
             let out = inner.waiting.get(*index).and_then(|item| item.out);
-            let has_slot = |out: Out| inner.used(out.kind) < *inner.slots.of(out.kind);
+            let has_slot = |out: DeliveryKey| inner.used(out.kind) < *inner.slots.of(out.kind);
             out.is_none_or(has_slot) || mutants::active("worker-has-more-than-its-slots")
         });
         let Some(item) = next.and_then(|index| inner.waiting.remove(index)) else {
@@ -276,13 +284,13 @@ impl WorkerLimiter {
 }
 
 impl Inner {
-    fn running(&self) -> impl Iterator<Item = Out> {
+    fn running(&self) -> impl Iterator<Item = DeliveryKey> {
         let in_slots = self.out.values().flat_map(|outs| outs.activities.iter().chain(&outs.batches));
         self.retained.iter().chain(in_slots).copied()
     }
 
     /// Takes delivered items that have lost their slots. Returns those that are forgotten.
-    fn retain_running(&mut self, mut outs: Vec<Out>) -> Vec<Out> {
+    fn retain_running(&mut self, mut outs: Vec<DeliveryKey>) -> Vec<DeliveryKey> {
         self.retained.extend(outs.iter().filter(|out| out.kind != Kind::Turn));
         outs.retain(|out| out.kind == Kind::Turn);
         outs.extend((RETAINED_MAX..self.retained.len()).filter_map(|_| self.retained.pop_first()));
@@ -302,16 +310,20 @@ impl Inner {
 
     /// A node that delivers an item has at most its share minus one outstanding, so older items must be
     /// complete.
-    fn clip(&mut self, from: NodeId, kind: Kind) -> Vec<Out> {
+    fn clip(&mut self, from: NodeId, kind: Kind) -> Vec<DeliveryKey> {
         let waiting = self.waiting.iter().filter(|item| item.from == from);
         let waiting = waiting.filter(|item| item.out.is_some_and(|out| out.kind == kind)).count();
         let share = self.shares.get(&from).map_or(0, |share| *share.of(kind));
         let allowed = usize::try_from(share).unwrap_or(usize::MAX).saturating_sub(waiting + 1);
         let Some(outs) = self.out.get_mut(&from).map(|outs| outs.of_mut(kind)) else { return Vec::new() };
         let done = outs.len().saturating_sub(allowed);
-        let done: Vec<Out> = (0..done).filter_map(|_| outs.pop_first()).collect();
+        let done: Vec<DeliveryKey> = (0..done).filter_map(|_| outs.pop_first()).collect();
         // If no response can have been missed, the node has just not seen its smaller share yet.
-        if done.is_empty() || self.responds == Responds::Anywhere { done } else { self.retain_running(done) }
+        if done.is_empty() || self.responds == ResponsePath::Anywhere {
+            done
+        } else {
+            self.retain_running(done)
+        }
     }
 }
 
@@ -357,8 +369,12 @@ mod tests {
         let gate = WorkerLimiter::new(slots(1));
         for hand_out in 1..=3 {
             assert!(
-                gate.arrived(THERE, Some(Out::from(&token(hand_out, 0))), vec![0; BACKLOG_BYTES_MAX].into())
-                    .0
+                gate.arrived(
+                    THERE,
+                    Some(DeliveryKey::from(&token(hand_out, 0))),
+                    vec![0; BACKLOG_BYTES_MAX].into()
+                )
+                .0
             );
             assert_eq!(gate.is_behind(), hand_out > 1);
         }
@@ -374,9 +390,9 @@ mod tests {
         arrives(&gate, HERE, &first);
         arrives(&gate, THERE, &second);
         assert_eq!((next(&gate), next(&gate)), (Some(1), None));
-        gate.answered(&second, Responds::Here);
+        gate.answered(&second, ResponsePath::Here);
         assert_eq!(next(&gate), None, "that was not with the worker");
-        gate.answered(&first, Responds::Here);
+        gate.answered(&first, ResponsePath::Here);
         assert_eq!((next(&gate), next(&gate)), (Some(2), None));
     }
 
@@ -398,7 +414,7 @@ mod tests {
         arrives(&gate, HERE, &token(2, 1));
         assert_eq!((next(&gate), next(&gate)), (Some(1), None), "its answer goes through a third node");
         assert_eq!(gate.gone(THERE), []);
-        assert_eq!(gate.forget_uncertain(), [Out::from(&token(1, 0))]);
+        assert_eq!(gate.forget_uncertain(), [DeliveryKey::from(&token(1, 0))]);
         assert_eq!(next(&gate), Some(2));
     }
 
@@ -414,10 +430,10 @@ mod tests {
         assert_eq!(next(&gate), None);
         assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), THERE)), []);
         assert_eq!(next(&gate), Some(2));
-        gate.answered(&token(2, 1), Responds::Here);
+        gate.answered(&token(2, 1), ResponsePath::Here);
         assert_eq!(gate.forget_uncertain(), []);
-        assert_eq!(gate.running(PartitionId(0)), (vec![Out::from(&token(1, 0))], true));
-        gate.answered(&token(1, 0), Responds::Anywhere);
+        assert_eq!(gate.running(PartitionId(0)), (vec![DeliveryKey::from(&token(1, 0))], true));
+        gate.answered(&token(1, 0), ResponsePath::Anywhere);
         assert_eq!(gate.running(PartitionId(0)), (vec![], false));
     }
 
@@ -425,7 +441,7 @@ mod tests {
     fn a_partitions_waiting_items_are_dropped_when_its_leader_changes() {
         let gate = WorkerLimiter::new(slots(1));
         arrives(&gate, THERE, &token(1, 0));
-        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [Out::from(&token(1, 0))]);
+        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [DeliveryKey::from(&token(1, 0))]);
         arrives(&gate, HERE, &token(2, 0));
         assert_eq!(next(&gate), Some(2));
     }
@@ -434,7 +450,7 @@ mod tests {
     fn late_items_and_announcements_of_a_former_leader_take_no_slot() {
         let (gate, later) = (WorkerLimiter::new(slots(1)), Epoch { term: 2, ..Epoch::default() });
         assert_eq!(gate.led_by(PartitionId(0), (later.into(), THERE)), []);
-        assert!(!gate.arrived(HERE, Some(Out::from(&token(1, 0))), Bytes::new()).0);
+        assert!(!gate.arrived(HERE, Some(DeliveryKey::from(&token(1, 0))), Bytes::new()).0);
         arrives(&gate, THERE, &Token { epoch: later, ..token(2, 0) });
         assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), []);
         assert_eq!(next(&gate), Some(2));
@@ -448,8 +464,8 @@ mod tests {
         arrives(&gate, HERE, &first);
         arrives(&gate, THERE, &token(2, 1));
         assert_eq!(next(&gate), Some(1));
-        assert_eq!(gate.gone(THERE), [Out::from(&token(2, 1))]);
-        gate.answered(&first, Responds::Here);
+        assert_eq!(gate.gone(THERE), [DeliveryKey::from(&token(2, 1))]);
+        gate.answered(&first, ResponsePath::Here);
         assert_eq!(next(&gate), None);
         assert!(gate.arrived(HERE, None, Bytes::from_static(b"11111111")).0, "what has no token");
         assert!(next(&gate).is_some(), "is not counted");

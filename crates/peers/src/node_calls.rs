@@ -1,24 +1,15 @@
 //! Request and reply between two nodes. Unlike calls to a partition, they need no leader and no node lease.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::id::NodeId;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt as _, stream};
 use prost::Message;
-use runtime::transport::frame::{self, CallReply, Kind};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
 
-use super::gateway::Gateway;
-
-/// Per service, this many calls run and as many wait. Further ones are rejected.
-const CALLS_MAX: usize = 256;
+use super::gateway::{Gateway, Handler};
 
 /// Every node call, with its number in the peer protocol. Never change or reuse a number.
 ///
@@ -36,6 +27,12 @@ pub enum Service {
     Workers = 64,
     /// The node's share of a hub's starts, failures and backlog.
     Trend = 65,
+    /// Captures and reads partitions for an export or a resize.
+    Captures = 66,
+    /// Opens a hub under its new name, and lists the queued writes of the one that it replaces.
+    TransferredHub = 67,
+    /// Uploads the log of the partitions that the node leads, for activities that wait for the backup.
+    UploadNow = 70,
     /// Answered until the node begins to shut down.
     KeepsRunning = 99,
     /// A page of a sealed log, for a recovery.
@@ -50,6 +47,8 @@ pub enum Service {
     WorkReports = 126,
     /// The work items of instances.
     ItemStatuses = 127,
+    /// The sites, apps and filters of the workers that are connected to the node.
+    WorkerGroups = 128,
     /// The state, output and restart of hosted services.
     Hosting = 140,
     /// The binary that the node runs.
@@ -60,6 +59,8 @@ pub enum Service {
     QueuedWrites = 176,
     /// Injects, lists and stops faults.
     Faults = 190,
+    /// The waiting work of a hub, by tenant.
+    TenantBacklogs = 195,
 }
 
 /// The encoding of a request or response.
@@ -107,7 +108,7 @@ impl<Q: Message + Default, R: Message + Default> NodeCall<Q, R> {
 
 impl<Q: 'static, R: 'static> NodeCall<Q, R> {
     /// Calls a node, which may be this one. `None` if the call is rejected, the session is lost, or the response is
-    /// late or unreadable. Nodes before cluster version 5 never respond.
+    /// late or unreadable.
     pub fn call<'a>(
         &self,
         gateway: &'a Gateway,
@@ -116,7 +117,7 @@ impl<Q: 'static, R: 'static> NodeCall<Q, R> {
         within: Duration,
     ) -> impl Future<Output = Option<R>> + Send + use<'a, Q, R> {
         let call = (self.request.encode)(request)
-            .map(|body| gateway.call_node(to, self.service, body.into(), within));
+            .map(|body| gateway.call_node(to, self.service as u32, body.into(), within));
         let decode = self.response.decode;
         async move { decode(call?.await?) }
     }
@@ -137,80 +138,6 @@ impl<Q: 'static, R: 'static> NodeCall<Q, R> {
             let response = decode(body).map(&handle);
             Box::pin(async move { encode(&response?.await.into()?).map(Bytes::from) })
         });
-        gateway.serve_calls(self.service, handler)
-    }
-}
-
-type Handler<'a> = Box<dyn Fn(Bytes) -> BoxFuture<'a, Option<Bytes>> + Send + Sync + 'a>;
-
-/// The queue of each service's handler.
-#[derive(Debug, Default)]
-pub(super) struct Services(Mutex<BTreeMap<u32, mpsc::Sender<(Caller, Bytes)>>>);
-
-#[derive(Debug)]
-enum Caller {
-    Local(oneshot::Sender<Option<Bytes>>),
-    Peer { node: NodeId, call: u64 },
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Reply {
-    /// Absent if the call was rejected.
-    #[prost(bytes = "bytes", optional, tag = "1")]
-    body: Option<Bytes>,
-}
-
-impl Services {
-    fn enqueue(&self, service: u32, caller: Caller, body: Bytes) -> bool {
-        let queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        queues.get(&service).is_some_and(|queue| queue.try_send((caller, body)).is_ok())
-    }
-}
-
-impl Gateway {
-    fn call_node(
-        &self,
-        to: NodeId,
-        service: Service,
-        body: Bytes,
-        within: Duration,
-    ) -> BoxFuture<'_, Option<Bytes>> {
-        let service = service as u32;
-        Box::pin(async move {
-            if to == self.me() {
-                let (sender, reply) = oneshot::channel();
-                // A rejection drops the sender.
-                self.services.enqueue(service, Caller::Local(sender), body);
-                return timeout(within, reply).await.ok()?.ok()?;
-            }
-            let pending =
-                self.call_with(to, |call| Kind::NodeCall(frame::NodeCall { call, service, body }))?;
-            Reply::decode(timeout(within, pending.reply()).await.ok()??).ok()?.body
-        })
-    }
-
-    fn serve_calls<'a>(&'a self, service: Service, handle: Handler<'a>) -> BoxFuture<'a, ()> {
-        let (queue, mut calls) = mpsc::channel(CALLS_MAX);
-        self.services.0.lock().unwrap_or_else(PoisonError::into_inner).insert(service as u32, queue);
-        let serve = move |(caller, body)| {
-            handle(body).map(move |response| match caller {
-                Caller::Local(sender) => drop(sender.send(response)),
-                Caller::Peer { node, call } => self.reply(node, call, response),
-            })
-        };
-        Box::pin(
-            stream::poll_fn(move |context| calls.poll_recv(context)).for_each_concurrent(CALLS_MAX, serve),
-        )
-    }
-
-    pub(super) fn accept_node_call(&self, node: NodeId, frame: frame::NodeCall) {
-        let frame::NodeCall { call, service, body } = frame;
-        if !self.services.enqueue(service, Caller::Peer { node, call }, body) {
-            self.reply(node, call, None);
-        }
-    }
-
-    fn reply(&self, node: NodeId, call: u64, body: Option<Bytes>) {
-        self.send(node, Kind::CallReply(CallReply { call, outcome: Reply { body }.encode_to_vec().into() }));
+        gateway.serve_calls(self.service as u32, handler)
     }
 }

@@ -30,8 +30,8 @@ struct Open {
 
 /// A pending call, which is unregistered on drop.
 #[derive(Debug)]
-pub(super) struct Called<'a> {
-    asking: &'a PendingCalls,
+pub(super) struct PendingCall<'a> {
+    pending_calls: &'a PendingCalls,
     number: u64,
     reply: oneshot::Receiver<Bytes>,
 }
@@ -52,12 +52,12 @@ impl PendingCalls {
         backlog: &SendBacklog,
         node: NodeId,
         frame: impl FnOnce(u64) -> Kind,
-    ) -> Option<Called<'_>> {
+    ) -> Option<PendingCall<'_>> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, receiver) = oneshot::channel();
         // Register before sending, so that a session ending in between fails this call.
         self.lock().insert(number, Open { node, reply: sender });
-        let called = Called { asking: self, number, reply: receiver };
+        let called = PendingCall { pending_calls: self, number, reply: receiver };
         backlog.send_now(node, frame(number)).then_some(called)
     }
 
@@ -78,15 +78,15 @@ impl PendingCalls {
     }
 }
 
-impl Called<'_> {
+impl PendingCall<'_> {
     /// Waits for the reply; `None` if the session ended.
     pub(super) async fn reply(mut self) -> Option<Bytes> {
         (&mut self.reply).await.ok()
     }
 }
 
-impl Drop for Called<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        self.asking.lock().remove(&self.number);
+        self.pending_calls.lock().remove(&self.number);
     }
 }

@@ -3,17 +3,15 @@
 //! Without a leader, a request waits for a while. It is retried after a "not the leader" rejection, and after
 //! an unknown outcome if the next leader can deduplicate it (`request_ids`).
 
-use std::cell::Cell;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::id::{Epoch, InstanceId, NodeId};
+use engine::id::{InstanceId, NodeId};
 use futures_util::future::join_all;
 use partition::address::{Address, Outcomes, Waiting};
 use partition::core::Halt;
 use partition::dispatch::{Dispatch, Token};
-use partition::executor::LeadershipListener;
 use partition::mailbox::Admission;
 use partition::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
 use partition::query::TypedQuery;
@@ -23,10 +21,11 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::calls::{self, Malformed};
-use super::gateway::Gateway;
+use super::endpoint::Endpoint;
+use super::fail_fast::until_quorum_lost;
 use super::hold;
 use super::request_ids::{RequestIds, is_sent_again};
-use super::routing::{Key, Leading, Rank};
+use super::routing::{Key, Leading};
 use crate::hold::LEADER_WAIT;
 
 /// Covers up to two seconds to detect a lost leader, plus the election.
@@ -45,7 +44,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 pub struct Route {
     key: Key,
     leading: watch::Receiver<Leading>,
-    gateway: Arc<Gateway>,
+    endpoint: Arc<Endpoint>,
     /// Why the partition will have no leader until a restart.
     halted: Arc<OnceLock<String>>,
 }
@@ -169,14 +168,14 @@ impl<A> InFlightRequest<'_, A> {
 }
 
 impl Route {
-    pub(super) fn new(key: Key, leading: watch::Receiver<Leading>, gateway: Arc<Gateway>) -> Self {
-        Self { key, leading, gateway, halted: Arc::default() }
+    pub(super) fn new(key: Key, leading: watch::Receiver<Leading>, endpoint: Arc<Endpoint>) -> Self {
+        Self { key, leading, endpoint, halted: Arc::default() }
     }
 
     /// Records that the local replica has halted or failed to open. In a single-node deployment, calls then fail
     /// instead of waiting for an election.
     pub fn halted_here(&self, why: &Halt) {
-        if self.gateway.is_alone() {
+        if self.endpoint.is_alone() {
             self.halted.get_or_init(|| why.to_string());
         }
     }
@@ -208,7 +207,7 @@ impl Route {
 
     /// Waits until a matching node leads.
     async fn until_led_by(&self, is_match: impl Fn(NodeId) -> bool) {
-        let (mut leading, me) = (self.leading.clone(), self.gateway.me());
+        let (mut leading, me) = (self.leading.clone(), self.endpoint.me);
         let is = |leading: &Leading| match leading {
             Leading::Here { .. } => is_match(me),
             Leading::At { node, .. } => is_match(*node),
@@ -263,7 +262,7 @@ impl Route {
         };
         let mut call = self.empty_call();
         request.put(&mut call);
-        self.gateway.send(node, frame::Kind::Call(call));
+        self.endpoint.backlog.send(node, frame::Kind::Call(call));
     }
 
     /// Calls `with` on the partition's address, if the leader is local.
@@ -300,7 +299,7 @@ impl Route {
         mut request: Box<A>,
         answered: Option<Answered<'_>>,
     ) -> Result<A::Response, Unavailable> {
-        let may_repeat = request.may_repeat(self.gateway.numbering());
+        let may_repeat = request.may_repeat(&self.endpoint.numbering);
         let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
         let attempt = |request| InFlightRequest {
             admission,
@@ -340,7 +339,8 @@ impl Route {
         let posted = self.at_home(|address| {
             let (waiting, reply) = Waiting::new(admission.enter_many(requests.len())?);
             // Without other nodes nothing is retried.
-            let sent = if self.gateway.is_alone() { std::mem::take(&mut requests) } else { requests.clone() };
+            let sent =
+                if self.endpoint.is_alone() { std::mem::take(&mut requests) } else { requests.clone() };
             address.ask_all(sent, waiting);
             Some(reply)
         });
@@ -381,7 +381,7 @@ impl Route {
         let _admitted = admission.enter_many(requests.len()).ok_or(Unavailable::NotLeading)?;
         let sent = requests.iter().zip(tokens).map_while(|(request, token)| {
             let (request, token) = (calls::request(request), dispatch.sign(token));
-            self.gateway.call(node, frame::Call { request, token, ..self.empty_call() })
+            self.endpoint.call(node, frame::Call { request, token, ..self.empty_call() })
         });
         let sent: Vec<_> = sent.collect();
         let mut outcomes = vec![Err(Unavailable::Unknown); sent.len()];
@@ -417,9 +417,9 @@ impl Route {
         match tokio::time::timeout_at(held_until, attempt).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
-            Err(Unavailable::NotLeading) if !self.gateway.serves() => Err(Unavailable::NotServing),
+            Err(Unavailable::NotLeading) if !self.endpoint.serves() => Err(Unavailable::NotServing),
             // No other replica leads either, so their disks are full too.
-            Err(Unavailable::NotLeading) if self.gateway.is_full(self.key) => Err(Unavailable::DiskFull),
+            Err(Unavailable::NotLeading) if self.endpoint.is_full(self.key) => Err(Unavailable::DiskFull),
             outcome => outcome,
         }
     }
@@ -433,7 +433,7 @@ impl Route {
         let Leading::Here { address, .. } = &*leading else { return Ok(Posted::Back(request)) };
         let admitted = admission.enter().ok_or(Unavailable::Overloaded)?;
         let (waiting, reply) = Waiting::new(admitted);
-        let copy = (!self.gateway.is_alone()).then(|| request.clone());
+        let copy = (!self.endpoint.is_alone()).then(|| request.clone());
         request.post(address, waiting);
         Ok(Posted::Here(reply, copy))
     }
@@ -444,9 +444,9 @@ impl Route {
         reply: oneshot::Receiver<Result<T, Unavailable>>,
         lost: Unavailable,
     ) -> Result<T, Unavailable> {
-        let reply = match self.gateway.is_alone() {
+        let reply = match self.endpoint.is_alone() {
             true => Some(reply.await),
-            false => Box::pin(self.unless_replaced(self.gateway.me(), reply)).await,
+            false => Box::pin(self.unless_replaced(self.endpoint.me, reply)).await,
         };
         reply.and_then(Result::ok).unwrap_or(Err(lost))
     }
@@ -489,7 +489,7 @@ impl Route {
                     let changed = tokio::select! {
                         biased;
                         changed = tokio::time::timeout_at(attempt.until(before), leading.changed()) => changed,
-                        () = Box::pin(self.gateway.until_quorum_lost(self.key)) => break,
+                        () = Box::pin(until_quorum_lost(&self.endpoint, self.key)) => break,
                     };
                     changed.ok().and_then(Result::ok).ok_or(Unavailable::NotLeading)?;
                     continue;
@@ -529,7 +529,7 @@ impl Route {
         if let Some(Answered { dispatch, token }) = attempt.answered {
             call.token = dispatch.sign(token);
         }
-        let called = self.gateway.call(node, call).ok_or(Unavailable::NotLeading)?;
+        let called = self.endpoint.call(node, call).ok_or(Unavailable::NotLeading)?;
         *unknown = true;
         read_reply::<A>(node, self.unless_replaced(node, called.reply()).await.flatten())
     }
@@ -554,7 +554,7 @@ impl Route {
     fn send_back(&self, fill: impl FnOnce(frame::AbandonedItem) -> frame::AbandonedItem) -> bool {
         let back = || fill(frame::AbandonedItem { hub: self.key.0.0, ..frame::AbandonedItem::default() });
         let Some(node) = self.is_at() else {
-            if !self.is_led() && !self.gateway.is_alone() {
+            if !self.is_led() && !self.endpoint.is_alone() {
                 self.send_back_later(back());
             }
             return false;
@@ -564,7 +564,7 @@ impl Route {
         if !back.token.is_empty() {
             self.send_back_again(back.clone());
         }
-        self.gateway.send(node, frame::Kind::Abandoned(back));
+        self.endpoint.backlog.send(node, frame::Kind::Abandoned(back));
         true
     }
 
@@ -585,7 +585,7 @@ impl Route {
         let (route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
         runtime.spawn(async move {
             if let (Ok(()), Some(node)) = (route.leads_within(ABANDON_WAIT_MAX).await, route.is_at()) {
-                route.gateway.send(node, frame::Kind::Abandoned(back));
+                route.endpoint.backlog.send(node, frame::Kind::Abandoned(back));
             }
         });
     }
@@ -601,46 +601,4 @@ fn read_reply<A: PartitionRequest>(node: NodeId, reply: Option<Bytes>) -> Result
         tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "received a malformed response from a peer");
         Err(A::LOST)
     })
-}
-
-/// Announces one local replica's leadership. Dropping it announces the end.
-#[derive(Debug)]
-pub struct Lead {
-    key: Key,
-    address: Address,
-    gateway: Arc<Gateway>,
-    rank: Cell<Option<Rank>>,
-}
-
-impl Lead {
-    /// Creates the announcer for the replica at `address`.
-    pub fn new(key: Key, address: Address, gateway: Arc<Gateway>) -> Self {
-        *gateway.here().entry(key).or_default() += 1;
-        Self { key, address, gateway, rank: Cell::new(None) }
-    }
-}
-
-impl LeadershipListener for Lead {
-    fn begins(&self, epoch: Epoch) {
-        let rank = Rank::from(epoch);
-        self.rank.set(Some(rank));
-        self.gateway.begins(self.key, rank, &self.address);
-    }
-
-    fn ended(&self) {
-        if let Some(rank) = self.rank.take() {
-            self.gateway.ended(self.key, rank);
-        }
-    }
-}
-
-impl Drop for Lead {
-    fn drop(&mut self) {
-        self.ended();
-        let mut here = self.gateway.here();
-        if let Some(count) = here.get_mut(&self.key) {
-            *count = count.saturating_sub(1);
-        }
-        here.retain(|_, count| *count > 0);
-    }
 }

@@ -60,13 +60,13 @@ impl PartitionRoute for Route {
 
 /// How dispatch reaches the partitions of its hub.
 #[derive(Debug)]
-pub struct Claimed(pub Arc<[Route]>);
+pub struct ClaimRoutes(pub Arc<[Route]>);
 
 fn route(routes: &[Route], partition: PartitionId) -> Option<&Route> {
     routes.get(usize::try_from(partition.0).ok()?)
 }
 
-impl Claims for Claimed {
+impl Claims for ClaimRoutes {
     fn claim(&self, partition: PartitionId, grant: Grant) {
         let mut grant = Some(grant);
         let claim = |address: &Address| {

@@ -1,12 +1,8 @@
 //! The error type of backups, restores, recoveries, upgrades, services and drills.
 
-use archive::link::Failure;
 use node::HubError;
 use partition::messages::Unavailable;
 use runtime::observe::codes::{self, Code};
-
-/// Longest error text that is replicated or reported. Health reports allow 1,024 bytes.
-const BRIEF_BYTES_MAX: usize = 700;
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,21 +42,6 @@ impl From<Unavailable> for OperationError {
     }
 }
 
-impl From<OperationError> for Failure {
-    fn from(error: OperationError) -> Self {
-        Self::Host(error.record())
-    }
-}
-
-impl From<Failure> for OperationError {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Store(error) => error.into(),
-            Failure::Host(text) => Self::recorded(&text).unwrap_or(Self::Coded(&codes::LINK_REFUSED, text)),
-        }
-    }
-}
-
 impl OperationError {
     /// The error code. The API maps [`Self::Hub`] more precisely.
     pub fn code(&self) -> &'static Code {
@@ -71,7 +52,9 @@ impl OperationError {
             Self::RestoreRefused(_) => &codes::RESTORE_REFUSED,
             Self::Superseded(_) => &codes::HUB_SUPERSEDED,
             Self::Coded(code, _) => code,
-            Self::Archive(Error::Unavailable(_)) => &codes::BACKUP_STORE_UNAVAILABLE,
+            Self::Archive(Error::Unavailable(_) | Error::WrongStore { .. }) => {
+                &codes::BACKUP_STORE_UNAVAILABLE
+            }
             Self::Archive(Error::Denied(_)) => &codes::BACKUP_STORE_DENIED,
             Self::Archive(Error::Key(_)) => &codes::BACKUP_KEY,
             Self::Archive(Error::NoCreateOnly | Error::UnorderedListing) => &codes::BACKUP_STORE_UNSUPPORTED,
@@ -88,17 +71,5 @@ impl OperationError {
             Self::Archive(Error::Local(_)) => &codes::RESTORE_FAILED,
             Self::Hub(_) => &codes::UNAVAILABLE,
         }
-    }
-
-    /// The code and the message as one bounded line, for replicated state and the store.
-    pub fn record(&self) -> String {
-        let line = format!("{} {self}", self.code()).replace(char::is_control, " ");
-        line.char_indices().take_while(|(at, _)| *at < BRIEF_BYTES_MAX).map(|(_, it)| it).collect()
-    }
-
-    /// The inverse of [`Self::record`]; `None` for an empty text.
-    pub fn recorded(text: &str) -> Option<Self> {
-        let (code, message) = text.split_once(' ')?;
-        Some(Self::Coded(codes::find(code).unwrap_or(&codes::RESTORE_FAILED), message.to_owned()))
     }
 }

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use archive::fork::FoundSegment;
-use archive::frontier::Mark;
-use archive::objects::LogEntry;
+use archive::objects::{LogEntry, Mark};
 use archive::{Archive, Error, writer};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;

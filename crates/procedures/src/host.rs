@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
+use archive::erasure::Erasures;
 use archive::{Archive, Bucket};
 use engine::catalog::{Command, HubView, Reply};
 use engine::id::{Lineage, NodeId};
@@ -39,6 +40,8 @@ pub trait Host {
         source: Option<Archive>,
         work: Work<T>,
     ) -> Result<T, OperationError>;
+    /// The erasures of a hub name: those that the catalog has not finished, and those that a store records.
+    async fn erasures(&self, hub: &str, store: Option<&Bucket>) -> Result<Erasures, OperationError>;
     /// Waits on the monotonic clock.
     async fn sleep(&self, duration: Duration);
 }

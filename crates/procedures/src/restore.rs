@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::stage::{Meter, found_hub};
+use archive::Meter;
+use archive::stage::found_hub;
 use engine::catalog::backup::{Founding, RestoreJob, RestoreStage, RestoreStep};
 use engine::catalog::{Lease, Refusal, Reply};
 use engine::id::{HubId, Lineage, PartitionId};
@@ -89,10 +90,8 @@ async fn attempt(host: &impl RestoreHost, mut job: RestoreJob) -> Result<(), Ope
                 format!("the catalog refused the restored hub: {refusal}"),
             )
         }
-        Err(error @ OperationError::Archive(archive::Error::Unavailable(_)))
-            if job.attempt < ATTEMPTS_MAX =>
-        {
-            return Err(error);
+        Err(OperationError::Archive(error)) if error.is_unavailable() && job.attempt < ATTEMPTS_MAX => {
+            return Err(error.into());
         }
         Err(error) => error,
     };
@@ -127,7 +126,8 @@ async fn stage(
     meter: Arc<Meter>,
 ) -> Result<Founding, OperationError> {
     let origin = job.origin.clone();
-    let (archive, _) = host.bucket(&origin.url)?.open(&origin.archive).await?;
+    let (archive, descriptor) = host.bucket(&origin.url)?.open(&origin.archive).await?;
+    let erasures = Box::pin(host.erasures(&descriptor.hub.name, Some(&archive.bucket))).await?;
     let owner = job.hub.owner.clone().unwrap_or_default();
     let mut adopted = AdoptLineage { lineage: origin.lineage, owner, ..AdoptLineage::default() };
     let mut needs_fence = false;
@@ -138,7 +138,9 @@ async fn stage(
         }
     }
     let (source, disk, paths) = (archive.clone(), host.disk(), paths(host, job));
-    let work = async move || Ok(found_hub((&source, &origin.cut), (&disk, &paths), &meter, adopted).await?);
+    let work = async move || {
+        Ok(found_hub((&source, &origin.cut), (&disk, &paths), &meter, adopted, &erasures).await?)
+    };
     let founding = host.write_staged(first_group(job), Some(archive), Work::new(work)).await?;
     if needs_fence {
         Box::pin(host.fence_replaced(job)).await?;

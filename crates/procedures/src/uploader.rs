@@ -6,20 +6,18 @@
 use std::time::Duration;
 
 use archive::chain::{self, Chain};
-use archive::frontier::{Frontier, Mark, gaps};
-use archive::objects::{Descriptor, Head, LogEntry};
-use archive::writer::{self, Extent, Snapshot};
+use archive::frontier::gaps;
+use archive::objects::{Descriptor, Extent, Frontier, Head, LogEntry, Mark};
+use archive::writer::{self, Snapshot};
 use archive::{Archive, Error, damage};
-use engine::catalog::backup::BackupConfig;
 use engine::id::PartitionId;
-use engine::partition::command::Moment;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{
-    ArchiveProgress, Barrier, FROZEN_SUPERSEDED, Maintenance, Operation, fork_reason,
+    ArchiveProgress, BackupConfig, Barrier, FROZEN_SUPERSEDED, Maintenance, Operation, fork_reason,
 };
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use futures_util::future::{join, try_join_all};
-use partition::maintenance::{MaintenanceStatus, Remainder};
+use partition::maintenance::{MaintenanceStatus, UnarchivedTail};
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 
@@ -29,13 +27,22 @@ use crate::fork::{is_foreign, unrecorded_segment};
 /// Upload intervals between two heartbeats: a minute by default.
 pub const HEARTBEAT_INTERVALS: u32 = 12;
 
-/// The next steps when a location lacks what this cluster has written there.
-pub const MOUNT_ADVICE: &str = "check that every node reaches the same store, which for a directory means a \
-    shared mount. If the store is lost, start again with `outlast backup create HUB --new-store`";
+/// How long one look at the last segment serves the uploads that activities wait for.
+const TAIL_CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The error for a location that lacks what this cluster has written there.
+pub fn wrong_store(what: &str) -> Error {
+    Error::WrongStore {
+        why: format!(
+            "{what}; check that every node reaches the same store, which for a directory means a shared mount"
+        ),
+        remedy: "start again with `outlast backup create HUB --new-store`".to_owned(),
+    }
+}
 
 /// The error for a store that lacks the archive to which a hub uploads.
 pub fn archive_not_found(BackupConfig { url, archive, .. }: &BackupConfig) -> Error {
-    Error::Unavailable(format!("this node does not find archives/{archive} under {url}; {MOUNT_ADVICE}"))
+    wrong_store(&format!("this node does not find archives/{archive} under {url}"))
 }
 
 async fn descriptor(archive: &Archive, state: &Maintenance) -> Result<Descriptor, Error> {
@@ -97,7 +104,7 @@ async fn put_head(
     host: &impl Host,
     (archive, partition): (&Archive, u32),
     progress: &ArchiveProgress,
-    through: Moment,
+    through: StoredTimestamp,
 ) -> Result<(), Error> {
     let mark = Mark { through, ..Mark::new(progress, &[]) };
     let frontier = Some(host.exchange_marks(archive, &mark).await);
@@ -107,10 +114,10 @@ async fn put_head(
 /// Completes an archive that the partition has left. After a move, its log ends where the next archive's begins.
 ///
 /// It records no progress, so no later leader continues it.
-pub async fn upload_remainder(
+pub async fn upload_unarchived_tail(
     host: &impl Host,
     (archive, partition): (&Archive, u32),
-    Remainder { state, entries, through }: &Remainder,
+    UnarchivedTail { state, entries, through }: &UnarchivedTail,
     segment_bytes: usize,
 ) -> Result<(), Error> {
     let (mut progress, mut tail) = (state.progress.clone(), None);
@@ -141,6 +148,12 @@ pub struct Uploader<'a, H> {
     heartbeat: Option<(Duration, u64)>,
     /// The newest segment that this leader has seen in the store.
     tail: Option<Extent>,
+    /// Monotonic time at which it last looked for its tail there.
+    tail_checked: Duration,
+    /// Whether activities wait for the next round, which then saves a request if it can. The caller sets it.
+    pub is_awaited: bool,
+    /// The index through which the last round has uploaded; `None` if it failed.
+    pub archived: Option<u64>,
     /// The outcome of a snapshot that the progress does not record yet. The caller sets it between rounds.
     pub finished: Option<Result<Snapshot, OperationError>>,
 }
@@ -161,6 +174,9 @@ impl<'a, H: Host> Uploader<'a, H> {
             segment_bytes,
             heartbeat: None,
             tail: None,
+            tail_checked: Duration::ZERO,
+            is_awaited: false,
+            archived: None,
             finished: None,
         }
     }
@@ -172,6 +188,7 @@ impl<'a, H: Host> Uploader<'a, H> {
 
     /// Uploads the pending entries. If a snapshot is due, returns its destination and the lowest index it may have.
     pub async fn round(&mut self) -> Option<(Archive, u64)> {
+        self.archived = None;
         match self.try_round().await {
             Ok(snapshot) => snapshot,
             Err(error) => {
@@ -234,6 +251,7 @@ impl<'a, H: Host> Uploader<'a, H> {
                 put_head(self.host, (&archive, self.partition.0), &progress, confirmed.now).await?;
             }
             snapshot = self.advance_snapshot(&archive).await?.map(|index| (archive, index));
+            self.archived = Some(progress.upto);
         }
         self.heartbeat = confirmed.map(|_| (now, state.barrier)).or(self.heartbeat);
         Ok(snapshot)
@@ -294,9 +312,13 @@ impl<'a, H: Host> Uploader<'a, H> {
             if progress.upto >= index.max(progress.run) {
                 return Ok(progress.clone());
             }
-            if progress.upto >= progress.run {
+            let now = self.host.monotonic();
+            let knows_tail = self.is_awaited
+                && now < self.tail_checked + TAIL_CHECK_EVERY
+                && self.tail.is_some_and(|it| it.last == progress.upto);
+            if progress.upto >= progress.run && !knows_tail {
                 match writer::find_tail(archive, partition, progress, self.tail).await {
-                    Ok(tail) => self.tail = Some(tail),
+                    Ok(tail) => (self.tail, self.tail_checked) = (Some(tail), now),
                     Err(error) => {
                         self.heal(archive, &status, error).await?;
                         continue;

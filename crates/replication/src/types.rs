@@ -59,6 +59,9 @@ pub struct Config {
     /// Whether there may be voters that this log does not list, as after a restore from an older copy. A sole voter
     /// then waits for a leader before it elects itself.
     pub may_have_company: bool,
+    /// The voter that campaigns on every tick until the group's first election, so that a new group waits for no
+    /// timeout. If it is down, the others elect as usual.
+    pub first_candidate: Option<ReplicaId>,
     /// Seed of the election timeouts: the same seed and replica draw the same numbers.
     pub seed: u64,
     /// Sizes that bound memory and messages.
@@ -76,9 +79,18 @@ impl Config {
             heartbeat_ticks,
             idle_mode_ticks,
             may_have_company: false,
+            first_candidate: None,
             seed: 0,
             limits: Limits::default(),
         }
+    }
+
+    /// Chooses the [first candidate](Self::first_candidate) by the seed, which spreads the leaders of many groups.
+    /// A witness is never chosen, and a sole voter needs no choice.
+    pub fn choose_first_candidate(&mut self) {
+        let full = Vec::from_iter(self.voters.iter().copied().filter(|voter| !voter.is_witness()));
+        let chosen = self.seed.checked_rem(full.len() as u64).and_then(|at| usize::try_from(at).ok());
+        self.first_candidate = chosen.filter(|_| self.voters.len() > 1).map(|at| full[at]);
     }
 }
 
@@ -145,6 +157,11 @@ pub enum Input {
         /// The last index that may be compacted.
         upto: u64,
     },
+    /// Like [`Self::Compact`], but members that lack the entries get a snapshot. A witness still waits for the voters.
+    Discard {
+        /// The last index to compact.
+        upto: u64,
+    },
     /// A snapshot transfer to a member has started. The leader retains later entries until the member has them, so that
     /// a slow snapshot is still usable on arrival.
     SnapshotStarted {
@@ -193,7 +210,8 @@ impl Input {
         match self {
             Self::Campaign | Self::TransferTo { .. } | Self::ChangeMembers(_) | Self::Install { .. } => true,
             Self::Tick | Self::Wake | Self::Message { .. } | Self::Persisted { .. } => false,
-            Self::Compact { .. } | Self::SnapshotStarted { .. } | Self::Applied(_) => false,
+            Self::Compact { .. } | Self::Discard { .. } => false,
+            Self::SnapshotStarted { .. } | Self::Applied(_) => false,
             // Answered without any tick, as long as no message is lost.
             Self::ReadIndex { .. } | Self::LazyReadIndex { .. } => false,
         }

@@ -18,7 +18,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The kind of listener. When descriptors run short, each leaves a reserve for the next, and the last for files.
 #[derive(Debug, Clone, Copy)]
-pub enum Callers {
+pub enum ListenerKind {
     /// Workers and clients.
     Grpc,
     /// HTTP clients, including operators.
@@ -27,7 +27,7 @@ pub enum Callers {
     Peers,
 }
 
-impl Callers {
+impl ListenerKind {
     /// The kernel assigns the lowest free descriptor, so rejecting high numbers keeps them in reserve.
     fn admit(self, stream: TcpStream) -> io::Result<TcpStream> {
         let max = platform::real::descriptors_max();
@@ -49,11 +49,11 @@ impl Callers {
 pub async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
-    callers: Callers,
+    listener_kind: ListenerKind,
 ) -> (TcpStream, OwnedSemaphorePermit) {
     let permit = Arc::clone(permits).acquire_owned().await.expect("the semaphore is never closed");
     loop {
-        match listener.accept().await.and_then(|(stream, _)| callers.admit(stream)) {
+        match listener.accept().await.and_then(|(stream, _)| listener_kind.admit(stream)) {
             Ok(stream) => {
                 // Do not delay small responses. Failing to set the option costs only latency.
                 let _unset = stream.set_nodelay(true);

@@ -7,10 +7,12 @@ pub mod config;
 pub mod crypto;
 pub mod health;
 pub mod hex;
+pub mod http_client;
 pub mod observe;
 pub mod oidc;
 pub mod pem;
 pub mod retry;
+pub mod secret_file;
 pub mod tasks;
 #[doc(hidden)]
 pub mod testing;

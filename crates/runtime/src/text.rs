@@ -50,7 +50,7 @@ pub fn read(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Decoded>
 
 /// The error for an input beyond its limit.
 pub fn too_large(bytes_max: u64) -> io::Error {
-    let limit = crate::config::Value::Bytes(bytes_max);
+    let limit = crate::values::size::show(bytes_max);
     io::Error::new(ErrorKind::FileTooLarge, format!("it is larger than {limit}"))
 }
 

@@ -25,13 +25,12 @@ use ingress::bind::{BindError, bind, bind_if_free};
 use ingress::calls::CallThreads;
 use ingress::grpc::{self, Phase};
 use node::catalog::credentials::Refresh;
-use node::cluster::{Place, watchdog};
-use node::hub::last_upload::IncompleteBackup;
+use node::cluster::Place;
+use node::error::IncompleteBackup;
 use node::lifecycle::background;
-use node::queued;
+use node::recheck;
 use node::{Node, Platform, StartError};
-use node::{events, recheck, retention, schedules};
-use operations::backup::{BackupService, ObjectStores};
+use operations::backup::BackupService;
 use operations::hosting::{self, Agent, Endpoint, Endpoints};
 use peers::Refusal;
 use runtime::config::Config;
@@ -137,8 +136,8 @@ impl Server {
         } else {
             background::spawn_standalone(&node);
         }
-        let stores = ObjectStores::new(Arc::clone(&node));
-        let backup = BackupService::new(Arc::clone(&stores));
+        let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
+        let backup = Arc::new(BackupService::new(&node, listens.unwrap_or_default()));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
         spawn_background(&backup, &addresses, &tasks, &until_drain);
@@ -150,8 +149,9 @@ impl Server {
             let _entered = threads.enter();
             listeners.spawn_critical("gRPC listener", Box::pin(serving));
         }
-        node::otlp::spawn(&node, &traces, &tasks);
-        let agent = Agent::new(Arc::clone(&stores), Arc::clone(api.access()), service_endpoints(&addresses));
+        background::spawn_trace_export(&node, &traces, &tasks);
+        let agent =
+            Agent::new(Arc::clone(&backup.stores), Arc::clone(api.access()), service_endpoints(&addresses));
         hosting::spawn(&agent, &tasks);
         authenticators.watch(&node, &tasks);
         Ok(Self {
@@ -247,13 +247,13 @@ impl Server {
     pub fn upload_and_stop(self) -> BoxFuture<'static, Result<Vec<IncompleteBackup>, storage::Error>> {
         Box::pin(async move {
             self.drain().await;
-            let (hubs, mut incomplete) = (self.backup.hubs_stopping_here().await, Vec::new());
+            let (hubs, mut incomplete) = (self.backup.flusher.hubs_stopping_here().await, Vec::new());
             if !hubs.is_empty() {
                 // gRPC calls are acknowledged until their connections close.
                 let patience = self.node.config().node.drain_timeout;
                 let _late = tokio::time::timeout(patience, self.listeners.finished()).await;
                 self.listeners.shut_down().await;
-                incomplete = self.backup.upload_before_stop(&hubs).await;
+                incomplete = self.backup.flusher.upload_before_stop(&hubs).await;
             }
             self.close().await.map(|()| incomplete)
         })
@@ -294,29 +294,28 @@ impl Server {
 }
 
 fn spawn_background(
-    backup: &Arc<BackupService>,
+    backup: &BackupService,
     addresses: &Addresses,
     tasks: &Supervisor,
     until_drain: &Supervisor,
 ) {
-    let (node, stores) = (backup.node(), backup.stores());
-    watchdog::spawn(node, tasks);
+    let (node, stores) = (backup.stores.node(), &backup.stores);
+    background::spawn_watchdog(node, tasks);
     background::spawn_dispatch_ticks(node, tasks);
-    events::spawn(node, tasks);
-    schedules::spawn(node, until_drain);
-    recheck::spawn(node, until_drain);
-    retention::spawn(node, until_drain);
-    queued::spawn(node, until_drain);
+    background::spawn_webhooks(node, tasks);
+    background::spawn_scheduler(node, until_drain);
+    recheck::spawn(node.hub_registry(), until_drain);
+    background::spawn_retention(node, until_drain);
+    background::spawn_queue_sender(node, until_drain);
     spawn_warnings(node, tasks);
     operations::offline::announce::spawn(stores, tasks);
-    operations::unattended::spawn(stores, until_drain);
+    operations::unattended::spawn(&backup.setup, until_drain);
     operations::faults::spawn(stores, grpc_urls(addresses), until_drain);
-    operations::recovery::spawn(stores, until_drain);
+    operations::recovery::spawn(&backup.host, until_drain);
     operations::founding::spawn(backup, tasks, until_drain);
     operations::upgrade::spawn(node, until_drain);
     operations::backup::shutdown::spawn(node, until_drain);
-    let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
-    operations::backup::spawn(backup, tasks, listens.unwrap_or_default());
+    backup.spawn(tasks);
 }
 
 /// Hosted services use the first listener of each protocol.
@@ -385,7 +384,7 @@ impl Authenticators {
     fn watch(self, node: &Arc<Node>, tasks: &Supervisor) {
         let access = &self.loopback.verifier.access;
         let start = if self.guarded.is_some() { Refresh::FromStart } else { Refresh::OnFirstUse };
-        access.spawn(node, tasks, start);
+        access.spawn(node.credentials(), tasks, start);
         let Some([authenticator, _]) = &self.guarded else { return };
         let context = (Arc::clone(&authenticator.certificates), Arc::clone(node.metrics()));
         tasks.spawn("certificate reload", &context, |(certificates, metrics), _| {
@@ -493,7 +492,7 @@ fn warn_open(addresses: &str) {
 }
 
 fn warn_ends(node: &Node) {
-    for soon in health::ending(node.metrics(), node.clock().wall()) {
+    for soon in health::ending(node.metrics(), node.time().clock().wall()) {
         tracing::warn!(code = soon.code.id, "{}", soon.detail);
     }
 }

@@ -8,7 +8,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use engine::catalog::{CLUSTER_VERSION_OLDEST, Command, RegisterNode, Reply};
+use engine::catalog::{Command, RegisterNode, Reply};
+use engine::cluster_version::CLUSTER_VERSION_OLDEST;
 use engine::id::NodeId;
 use http_api::NodeApi;
 use ingress::bind::bind;
@@ -24,14 +25,14 @@ use peers::identity::admission::{AdmissionRequest, Admitted, Joins, NodeAdmitter
 use peers::identity::discovery::{SecretFile, Stops};
 use peers::identity::files::{Files, NodeRecord};
 use peers::identity::rejoin::check_replacement;
-use peers::identity::renewal::Renewing;
+use peers::identity::renewal::CertificateRenewer;
 use peers::net::{Connector, Sessions, Settings, Start};
 use platform::Clock;
 use runtime::config::Config;
 use runtime::observe::codes;
 use runtime::observe::metrics::Metrics;
 use runtime::transport::frame::Frame;
-use runtime::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
+use runtime::transport::links::{FrameHandler, Lane, Links, Peer, Transport};
 use tokio::net::TcpListener;
 
 use crate::Error;
@@ -54,7 +55,7 @@ pub(crate) struct Membership {
     moved: BTreeMap<NodeId, String>,
     about: RegisterNode,
     gateway: Arc<Gateway>,
-    late: Arc<Late>,
+    late: Arc<DeferredTransport>,
     listener: Option<TcpListener>,
     listens: Option<SocketAddr>,
     settings: Settings,
@@ -66,9 +67,9 @@ pub(crate) struct Membership {
 
 /// A transport that is set later, because the node must exist before its sessions.
 #[derive(Debug, Default)]
-struct Late(OnceLock<Arc<Sessions>>);
+struct DeferredTransport(OnceLock<Arc<Sessions>>);
 
-impl Carrier for Late {
+impl Transport for DeferredTransport {
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool {
         self.0.get().is_some_and(|sessions| sessions.send(to, lane, frame))
     }
@@ -127,8 +128,8 @@ impl Membership {
             join: join.into(),
             ..RegisterNode::default()
         };
-        let late = Arc::new(Late::default());
-        let links = Links::new(Arc::clone(&late) as Arc<dyn Carrier>);
+        let late = Arc::new(DeferredTransport::default());
+        let links = Links::new(Arc::clone(&late) as Arc<dyn Transport>);
         let gateway = Gateway::new(kept.node, &config.location.site, links, &*platform.entropy);
         Ok(Some(Self {
             files,
@@ -139,7 +140,7 @@ impl Membership {
             late,
             listens: listener.local_addr().ok(),
             listener: Some(listener),
-            settings: Settings { silence_max: config.peers.silence_max },
+            settings: Settings { silence_max: config.peers.failure_timeout },
             way: Connector::new(config.peers.proxy.clone()),
             platform: platform.clone(),
             founds,
@@ -165,7 +166,7 @@ impl Membership {
     pub(crate) async fn begin(&mut self, node: &Arc<Node>) -> Result<(), Error> {
         if self.founds {
             // The new cluster must be durable before the node is marked as having run.
-            node.has_founded().await?;
+            node.replicas().has_founded().await?;
         }
         self.files.has_run(&self.kept)?;
         if self.files.is_expelled()? {
@@ -174,7 +175,7 @@ impl Membership {
         let Some(listener) = self.listener.take() else { return Ok(()) };
         let mut incarnation = [0; 8];
         self.platform.entropy.fill(&mut incarnation);
-        let admits = Arc::new(Admitting(Arc::clone(node)));
+        let admits = Arc::new(CatalogAdmitter(Arc::clone(node)));
         let clock = node.time().clock_within(Duration::MAX);
         let signing_clock: Arc<dyn Clock> = Arc::new(SigningClock(Arc::clone(node.time())));
         let joins = Joins::new(self.files.clone(), self.kept.clone(), admits, Arc::clone(&clock))?;
@@ -182,7 +183,7 @@ impl Membership {
         let joins = joins.with_stops(Stops::new(Box::new(Gate(Arc::clone(node))), Arc::clone(&clock)));
         let joins = joins.with_signing_clock(Arc::clone(&signing_clock));
         let identity = Arc::new(self.files.identity(&self.kept)?);
-        let renewing = Renewing {
+        let renewing = CertificateRenewer {
             files: self.files.clone(),
             kept: self.kept.clone(),
             identity: Arc::clone(&identity),
@@ -197,7 +198,7 @@ impl Membership {
         let sessions = Sessions::start(Start {
             identity,
             incarnation: u64::from_le_bytes(incarnation),
-            agreed: self.gateway.agreed().clone(),
+            cluster_version: self.gateway.cluster_version().clone(),
             expelled: self.kept.gone.iter().copied().collect(),
             listener,
             handler: Arc::clone(&self.gateway) as Arc<dyn FrameHandler>,
@@ -250,7 +251,7 @@ impl Membership {
 
 /// Keeps the certificate current, and checks it again as soon as the time is known.
 async fn renew(
-    renewing: Renewing,
+    renewing: CertificateRenewer,
     time: Arc<TrustedTime>,
     metrics: Arc<Metrics>,
     nodes: impl Fn() -> BTreeMap<NodeId, String> + Send + Sync,
@@ -295,9 +296,8 @@ fn where_others_are(
 /// The removed nodes. Ids are sequential and never reused, so these are the missing ones up to `last`.
 fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTreeSet<NodeId> {
     let highest = nodes.keys().next_back().map_or(0, |node| node.0).max(last);
-    // Only an older release omits `last`. Otherwise a known node above it shows a rolled-back catalog, not a removal.
-    let known = kept.nodes.keys().filter(|_| last == 0);
-    let given = (1..=highest).map(NodeId).chain(known.chain(&kept.gone).copied());
+    // A known node above `last` shows a rolled-back catalog, not a removal.
+    let given = (1..=highest).map(NodeId).chain(kept.gone.iter().copied());
     given.filter(|node| !nodes.contains_key(node) && *node != kept.node).collect()
 }
 
@@ -330,13 +330,13 @@ async fn know(mut catalog: CatalogWatch, sessions: Arc<Sessions>, (files, mut ke
 
 /// Admits joining nodes. The catalog assigns their ids and records the join.
 #[derive(Debug)]
-struct Admitting(Arc<Node>);
+struct CatalogAdmitter(Arc<Node>);
 
-impl NodeAdmitter for Admitting {
+impl NodeAdmitter for CatalogAdmitter {
     fn admit(&self, request: AdmissionRequest) -> Admitted<'_> {
         Box::pin(async move {
             let refused = |why: String| Refusal::new(&codes::JOIN_REFUSED, why);
-            let oldest = self.0.gateway().agreed().oldest();
+            let oldest = self.0.gateway().cluster_version().oldest();
             if request.cluster_version.max(CLUSTER_VERSION_OLDEST) < oldest {
                 let text = format!(
                     "it uses protocol version {}, but the cluster requires at least {oldest}",
@@ -344,7 +344,8 @@ impl NodeAdmitter for Admitting {
                 );
                 return Err(Refusal::new(&codes::PEER_VERSION, text));
             }
-            if self.0.lost_quorums().keys().any(|(hub, _)| *hub == engine::catalog::CATALOG) {
+            if self.0.outage_detector().lost_quorums().keys().any(|(hub, _)| *hub == engine::catalog::CATALOG)
+            {
                 let text = "the catalog has lost its quorum, and a new node cannot restore it; run `outlast recovery \
                             status` on a surviving node";
                 return Err(refused(text.to_owned()));
@@ -357,9 +358,13 @@ impl NodeAdmitter for Admitting {
             }
             let mut replaces = 0;
             if request.rejoin {
-                let layout = self.0.layout().await.map_err(|why| refused(why.to_string()))?;
+                let layout = self.0.layouts().read().await.map_err(|why| refused(why.to_string()))?;
                 if let Some(old) = layout.nodes.iter().find(|node| node.name == request.name) {
-                    check_replacement(old, self.0.absent(&layout.nodes).is_silent(old.id), &request)?;
+                    check_replacement(
+                        old,
+                        self.0.detector().absent(&layout.nodes).is_silent(old.id),
+                        &request,
+                    )?;
                     replaces = old.id.0;
                 }
             }
@@ -409,10 +414,10 @@ mod tests {
     async fn a_node_that_joins_is_in_the_audit_log_once() {
         let net = Net::new();
         let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-        let admitting = Admitting(Arc::clone(&first.node));
+        let admitting = CatalogAdmitter(Arc::clone(&first.node));
         let RegisterNode { name, address, .. } = about(NodeId(2));
         let request = AdmissionRequest {
-            cluster_version: engine::catalog::CLUSTER_VERSION,
+            cluster_version: engine::cluster_version::CLUSTER_VERSION,
             name: name.clone(),
             address,
             fault_domain: String::new(),
@@ -427,7 +432,7 @@ mod tests {
             assert_eq!(admitting.admit(request.clone()).await.expect("it may join"), NodeId(2));
         }
         admitting.admit(AdmissionRequest { join: [3; 32], ..request }).await.expect_err("the name is taken");
-        let again = first.node.register(RegisterNode { id: 2, ..about(NodeId(2)) }).await;
+        let again = first.node.catalog().register(RegisterNode { id: 2, ..about(NodeId(2)) }).await;
         again.expect("the catalog answers").expect("it may register again");
 
         let audit_events =
@@ -446,7 +451,7 @@ mod tests {
     fn node_that_joined_and_left_unobserved_counts_as_removed() {
         let nodes: BTreeMap<_, _> = (1..=3).map(|node| (NodeId(node), "h:1".to_owned())).collect();
         let kept = NodeRecord {
-            cluster: peers::identity::ClusterId([1; 16]),
+            cluster: peers::credentials::ClusterId([1; 16]),
             node: NodeId(3),
             name: "c".to_owned(),
             address: "h:1".to_owned(),
@@ -454,11 +459,9 @@ mod tests {
             gone: BTreeSet::new(),
         };
         assert_eq!(gone(&kept, &nodes, 4), [NodeId(4)].into());
-        assert!(gone(&kept, &nodes, 0).is_empty(), "an older catalog does not report it");
 
         let first = BTreeMap::from([(NodeId(1), "h:1".to_owned())]);
         assert!(gone(&kept, &first, 1).is_empty(), "a catalog that predates node 2 has not removed it");
         assert_eq!(gone(&kept, &first, 3), [NodeId(2)].into());
-        assert_eq!(gone(&kept, &first, 0), [NodeId(2)].into());
     }
 }

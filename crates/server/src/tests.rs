@@ -41,6 +41,7 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_schedule_ticks_dropped_total", "this run has no schedule: `it/schedules.rs`"),
     ("outlast_schedule_ticks_blocked", "as above"),
     ("outlast_work_items_without_worker", "this run's worker takes everything: `waiting` and `board`"),
+    ("outlast_activities_awaiting_backup", "a store outage: `it/backup/after_backup.rs`"),
     ("outlast_workers_refused_total", "no hub of this run belongs to an app: `strangers_tests`"),
     ("outlast_log_poisoned", "a failed sync: `storage/tests/storage/log_fault.rs` and `log_writer`"),
     ("outlast_disk_full", "a full disk: `log_writer`"),
@@ -471,7 +472,7 @@ async fn critical_task_panic_is_reported_and_the_server_stops_gracefully() {
 async fn unreadable_log_entry_stops_only_its_partition() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
-    let hub = server.node().hub("default").await.expect("it is open");
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is open");
     let in_partition = |partition: u32| {
         let ids = (0..).map(|number| InstanceId::parse(&format!("order-{number}")).expect("an id"));
         ids.into_iter().find(|id| id.partition(hub.partitions()).0 == partition).expect("there are many")
@@ -500,7 +501,7 @@ async fn submit(
     command: impl FnOnce(String) -> Command,
 ) -> Result<Reply, Unavailable> {
     let id = InstanceId::parse(&format!("order-{number}")).expect("an id");
-    let hub = server.node().hub("default").await.expect("it is open");
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is open");
     hub.submit(&id, command(id.as_str().to_owned())).await
 }
 
@@ -509,7 +510,7 @@ fn order(instance: String) -> Command {
         instance,
         execution: "e".repeat(32),
         name: "order".to_owned(),
-        input: Some("x".repeat(60_000)),
+        input: Some(runtime::testing::noise(1, 60_000)),
         ..StartOrchestration::default()
     })
 }
@@ -554,7 +555,7 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
 async fn corrupt_table_file_closes_only_its_partition() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
-    let hub = server.node().hub("default").await.expect("it is open");
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is open");
     let file = format!("/data/tables/hub-{}-partition-0.redb", hub.id());
     let ids = (0..).map(|number| InstanceId::parse(&format!("order-{number}")).expect("an id"));
     let (lost, others): (Vec<_>, Vec<_>) = ids.take(20).partition(|id| id.partition(2).0 == 0);
@@ -564,7 +565,7 @@ async fn corrupt_table_file_closes_only_its_partition() {
     corrupted.set_len(100).expect("it can be cut");
     let server = start_on(disk, &[]).await;
     assert_eq!(scrape(&server).await["outlast_partitions_halted"], 1.0);
-    let hub = server.node().hub("default").await.expect("it is open");
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is open");
     let refused = hub.instance(&lost[0], false).await.expect_err("it has no rows");
     assert!(matches!(&refused, Unavailable::Halted(why) if why.contains(&file)), "{refused}");
     Bench::connect(&server).await.start(others[0].as_str(), "1".to_owned()).await;
@@ -589,7 +590,7 @@ async fn corrupt_table_file_closes_only_its_partition() {
 async fn filtered_purge_that_hits_a_corrupt_partition_audits_its_failure() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
-    let hub = server.node().hub("default").await.expect("it is open").id();
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is open").id();
     server.stop().await.expect("it stops");
     let file = format!("/data/tables/hub-{hub}-partition-0.redb");
     let corrupted = disk.open(file.as_ref(), platform::Mode::ReadWrite).expect("it is there");
@@ -610,19 +611,22 @@ async fn hub_deleted_on_a_full_disk_is_closed_once_space_is_free() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
     let node = server.node();
-    node.hub("default").await.expect("it is open");
+    node.hubs().get_or_create("default").await.expect("it is open");
     disk.set_capacity(Some(0));
     // Bypass admission control and write until the WAL itself is out of space.
-    let hub = node.hub("default").await.expect("it is open");
+    let hub = node.hubs().get_or_create("default").await.expect("it is open");
     let id = InstanceId::parse("nobody").expect("an id");
-    let filler =
-        Terminate { instance: id.to_string(), output: Some("x".repeat(100_000)), ..Terminate::default() };
+    let filler = Terminate {
+        instance: id.to_string(),
+        output: Some(runtime::testing::noise(1, 100_000)),
+        ..Terminate::default()
+    };
     while hub.submit(&id, Command::Terminate(filler.clone())).await.is_ok() {}
-    let deleted = node.delete_hub("default", "ann").await;
+    let deleted = node.hub_admin().delete("default", "ann").await;
     assert!(matches!(deleted, Err(node::HubError::Unavailable(Unavailable::Unknown))), "{deleted:?}");
-    let mut changes = node.hub_changes();
+    let mut changes = node.hub_registry().changes();
     disk.set_capacity(None);
-    let closed = changes.wait_for(|_| node.open_hub_list().is_empty());
+    let closed = changes.wait_for(|_| node.hub_registry().list().is_empty());
     drop(tokio::time::timeout(Duration::from_secs(60), closed).await.expect("it is closed"));
     drop(hub);
     server.stop().await.expect("it stops");

@@ -32,26 +32,29 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 0)]
     cover_within: u64,
     /// Replicas per partition, 1 or 3 [default: both]
-    #[arg(long, value_parser = voters)]
+    #[arg(long, group = "shape", value_parser = voters)]
     voters: Option<Shape>,
     /// Simulate whole clusters, including the catalog
-    #[arg(long, conflicts_with = "voters")]
+    #[arg(long, group = "shape")]
     clusters: bool,
     /// Simulate failover between sites with flapping workers
-    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups"])]
+    #[arg(long, group = "shape")]
     flapping: bool,
     /// Simulate backup and restore with a faulty object store
-    #[arg(long, conflicts_with_all = ["voters", "clusters"])]
+    #[arg(long, group = "shape")]
     backups: bool,
     /// Simulate permanent quorum loss and its recovery
-    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping"])]
+    #[arg(long, group = "shape")]
     recoveries: bool,
     /// Simulate rolling upgrades of Outlast and of hosted services, and controllers under clock faults
-    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries"])]
+    #[arg(long, group = "shape")]
     upgrades: bool,
     /// Simulate switchover and failover between linked clusters
-    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries", "upgrades"])]
+    #[arg(long, group = "shape")]
     links: bool,
+    /// Simulate a resize of a running hub
+    #[arg(long, group = "shape")]
+    resizes: bool,
     /// Print the full trace to stdout
     #[arg(long)]
     pub(crate) trace: bool,
@@ -87,6 +90,8 @@ impl Arguments {
             (CLUSTERS_FULL, marks::BACKUPS)
         } else if self.links {
             (CLUSTERS_FULL, marks::LINKS)
+        } else if self.resizes {
+            (CLUSTERS_FULL, marks::RESIZES)
         } else if self.recoveries {
             (CLUSTERS_FULL, marks::RECOVERIES)
         } else {
@@ -116,6 +121,8 @@ impl Arguments {
             &[Shape::Backup]
         } else if self.links {
             &[Shape::Link]
+        } else if self.resizes {
+            &[Shape::Resize]
         } else if self.recoveries {
             &[Shape::Recovery]
         } else {

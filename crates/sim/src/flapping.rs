@@ -6,15 +6,16 @@
 use std::time::Duration;
 
 use engine::catalog::{
-    self, Command, CreateHub, Entry, Lease, LeaseCause, LeasePolicy, MoveLease, MoveReason,
-    RaiseClusterVersion, SetLeasePolicy,
+    self, Command, CreateHub, Entry, Lease, LeasePolicy, MoveLease, MoveReason, RaiseClusterVersion,
+    SetLeasePolicy,
 };
 use engine::id::{HubId, LogId};
+use engine::partition::feed::command::LeaseCause;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use node::leases::follow::{Finding, Hold, OwnerWatch, Poll, fail_over};
 use node::leases::steps;
-use partition::dispatch::Sighting;
+use partition::dispatch::WorkerPresence;
 use platform::fault::SimEntropy;
 
 use crate::checkers::following::Following;
@@ -90,7 +91,7 @@ impl Run {
             trace: Trace::new(keep_trace),
         };
         run.apply(Command::RaiseClusterVersion(RaiseClusterVersion {
-            to: catalog::CLUSTER_VERSION,
+            to: engine::cluster_version::CLUSTER_VERSION,
             nodes: Vec::new(),
         }));
         run.apply(Command::CreateHub(CreateHub {
@@ -167,7 +168,7 @@ impl Run {
     fn poll(&mut self) -> Result<(), Violation> {
         let sighting = |it: &Worker| {
             let age = self.now.saturating_sub(it.changed?);
-            Some(Sighting {
+            Some(WorkerPresence {
                 site: it.site.to_owned(),
                 app: it.app.to_owned(),
                 is_connected: it.is_connected,

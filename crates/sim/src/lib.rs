@@ -3,6 +3,7 @@
 //! - [`cluster`]: the simulated world; [`control`]: its control plane
 //! - `backup`: archivers, retention and restores around two worlds
 //! - `recovery`: quorum loss, fences and recovery jobs around one world
+//! - `resize`: a hub that moves from one world to another
 //! - [`faults`], [`workloads`]: its inputs
 //! - `rolling_upgrade`: an upgrade of Outlast under faults; `service_rollout`: the same for a hosted service
 //! - `clock_faults`: controllers on a machine whose clock is wrong
@@ -32,6 +33,7 @@ pub mod models;
 pub mod mutants;
 pub mod program;
 mod recovery;
+mod resize;
 mod rolling_upgrade;
 mod scenario;
 mod service_rollout;

@@ -177,6 +177,16 @@ pub const BACKUPS: &[&str] = &[
     "failed write took effect later",
 ];
 
+/// The marks of resize runs.
+pub const RESIZES: &[&str] = &[
+    "resized with open orchestrations",
+    "resized with messages in flight",
+    "resize copied a removal",
+    "resize crashed in its pause",
+    "resize crashed after its switch",
+    "running resize aborted",
+];
+
 /// The marks of linked clusters.
 pub const LINKS: &[&str] = &[
     "switchover completed",
@@ -249,7 +259,7 @@ impl Marks {
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
             debug_assert!(
-                [PARTITIONS, WHOLE, FLAPPING, UPGRADES, BACKUPS, LINKS, RECOVERIES]
+                [PARTITIONS, WHOLE, FLAPPING, UPGRADES, BACKUPS, LINKS, RECOVERIES, RESIZES]
                     .iter()
                     .any(|list| list.contains(&mark)),
                 "mark {mark:?} is in a list"
@@ -281,6 +291,7 @@ impl Marks {
             .chain(BACKUPS)
             .chain(LINKS)
             .chain(RECOVERIES)
+            .chain(RESIZES)
             .map(line)
             .collect()
     }

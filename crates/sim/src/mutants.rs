@@ -32,6 +32,8 @@ impl Mutant {
             &[Shape::Rollout]
         } else if self.name.starts_with("clock-") {
             &[Shape::Clocks]
+        } else if RESIZES.contains(&self.name) {
+            &[Shape::Resize]
         } else if RECOVERIES.contains(&self.name) {
             &[Shape::Recovery]
         } else if self.of == "archive" || BACKUPS.contains(&self.name) {
@@ -75,11 +77,12 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("rollout-stops-the-last-instance", 80),
     ("rollout-forgets-a-dead-node", 21),
     ("rollout-ignores-missing-workers", 31),
-    ("pins-ignored", 9),
-    ("holes-ignored", 6),
+    ("transfer-repeats-messages", 24),
+    ("rewind-keeps-open-tasks", 23),
+    ("holes-ignored", 4),
     ("unarchived-entries-compacted", 32),
     ("snapshot-before-gap-used", 75),
-    ("mailbox-reordered", 109),
+    ("mailbox-reordered", 204),
     ("reset-drops-events", 8),
     ("held-turn-consumes-events", 15),
     ("leader-replaced-by-way-of-four", 167),
@@ -90,33 +93,64 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("witness-lets-go-as-others-do", 247),
     ("doubtful-vote-counts-in-full", 175),
     ("witness-keeps-its-office", 119),
-    ("lease-granted-before-all-are-raised", 2),
+    ("lease-granted-before-all-are-raised", 6),
     ("vouched-without-sync", 92),
     ("replaced-record-carried-forward", 84),
-    ("placed-where-it-is-barred", 50),
+    ("placed-where-it-is-barred", 54),
     ("vote-forgotten", 84),
     ("read-without-quorum", 259),
-    ("lost-entries-go-unnoticed", 119),
+    ("lost-entries-go-unnoticed", 10),
     ("lease-looked-at-when-asked", 16),
     ("decided-before-it-stood-still", 14),
     ("vote-leaves-unvouched", 65),
-    ("joined-before-all-know-it", 56),
     ("lock-request-overtakes", 126),
     ("reply-to-old-execution", 20),
-    ("end-of-doubt-not-durable", 4),
-    ("lease-granted-by-an-older-move", 31),
+    ("end-of-doubt-not-durable", 68),
+    ("lease-granted-by-an-older-move", 63),
     ("half-replaced", 92),
     ("full-disk-keeps-the-lead", 46),
-    ("given-up-beside-a-halted-replica", 301),
+    ("given-up-beside-a-halted-replica", 45),
     ("seed-forgets-what-it-granted", 42),
     ("event-dropped-on-continue-as-new", 37),
     ("lease-told-again", 69),
     ("time-of-one-clock", 11),
     ("recursion-stops-at-children", 25),
     ("blank-replica-votes-below-its-floor", 24),
-    ("leader-stays-aside", 72),
+    ("leader-stays-aside", 216),
     ("alone-by-its-tables-only", 354),
     ("only-voter-listens-to-nobody", 354),
+    ("start-not-known-again", 4),
+    ("turn-of-an-older-lease", 12),
+    ("restart-without-input", 6),
+    ("lock-lost-on-leader-change", 3),
+    ("age-from-the-start", 9),
+    ("schedule-fired-early", 9),
+    ("seeds-counted-by-nodes", 4),
+    ("overtaken-report-counts", 3),
+    ("domains-ignored", 11),
+    ("drained-without-another", 3),
+    ("silent-chosen", 4),
+    ("singleton-taken-early", 3),
+    ("node-lease-from-the-answer", 4),
+    ("uncommitted-tail-dropped", 6),
+    ("resize-misses-removals", 3),
+    ("node-lease-before-its-news", 15),
+    ("fsync-retried-after-error", 11),
+    ("blank-replica-is-a-candidate", 7),
+    ("left-before-the-change-is-kept", 6),
+    ("log-let-go-while-a-state-is-carried", 4),
+    ("witness-takes-more-than-it-may", 7),
+    ("witness-forgets-its-checkpoint", 7),
+    ("upgrade-trusts-an-old-check", 3),
+    ("rollout-stops-before-the-successor", 19),
+    ("rollout-starts-with-a-ready-instance", 3),
+    ("receipt-includes-the-tail", 14),
+    ("refused-work-forgotten", 10),
+    ("raised-for-every-app", 4),
+    ("leader-outruns-its-tables", 8),
+    ("follower-outruns-its-tables", 8),
+    ("timers-outrun-the-tables", 8),
+    ("node-lease-by-the-wall-clock", 9),
 ];
 
 /// Seeded bugs in the catalog and what it controls, such as replica moves. They need a cluster run.
@@ -171,6 +205,10 @@ const BACKUPS: &[&str] = &[
     "frozen-leader-accepts-commands",
     "new-leader-forgets-freeze",
 ];
+
+/// Seeded bugs that need a resize run.
+const RESIZES: &[&str] =
+    &[engine::mutants::RESIZE_MISSES_REMOVALS, engine::mutants::TRANSFER_REPEATS_MESSAGES];
 
 /// Seeded bugs that need a recovery run.
 const RECOVERIES: &[&str] = &[

@@ -25,8 +25,7 @@ use engine::event::{
     EntityMessage, EntityOperationCalled, EntityOperationSignaled, EntityUnlockSent, EventKind,
     FailureDetails, HistoryEvent, OrchestrationInstance, ScheduleTask, SendEntityMessage, SendEvent,
 };
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 use crate::entities;
 
@@ -352,7 +351,7 @@ impl Replay<'_> {
             }
             Word::Failing => self.activity(format!("fail {:x}", self.sum.0)).map(|outcome| vec![outcome]),
             Word::Timer(ms) => {
-                let fire_at = Moment::from(self.seen.now.plus(Duration::from_millis(*ms)));
+                let fire_at = StoredTimestamp::from(self.seen.now.plus(Duration::from_millis(*ms)));
                 self.task(ActionKind::CreateTimer(CreateTimer { fire_at: Some(fire_at) }))
                     .map(|outcome| vec![outcome])
             }

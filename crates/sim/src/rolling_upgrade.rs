@@ -11,11 +11,11 @@ use control::upgrade::{self, Controller, Observation, Process, Request, Verdict}
 use engine::catalog::upgrade::{
     BeginUpgrade, Member, Phase, Policy, Progress, RaiseUnlessHeld, UpdateUpgrade, Upgrade, upgrades,
 };
-use engine::catalog::{self, CLUSTER_VERSION, Command, Entry, RaiseClusterVersion};
+use engine::catalog::{self, Command, Entry, RaiseClusterVersion};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{LogId, NodeId};
-use engine::partition::command::Moment;
 use engine::rows::WorkingSet;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use platform::fault::SimEntropy;
 
 use crate::checkers::reference::in_memory;
@@ -34,7 +34,7 @@ const DEADLINE: u64 = 2_000;
 enum Agent {
     Idle,
     Announced(Progress),
-    Stopping(Moment),
+    Stopping(StoredTimestamp),
 }
 
 struct Host {
@@ -50,7 +50,7 @@ struct Host {
     crashed: Option<u64>,
     rejects_new_binary: bool,
     /// The attempt in which its launcher reverted.
-    reverted: Option<Moment>,
+    reverted: Option<StoredTimestamp>,
 }
 
 struct Run {

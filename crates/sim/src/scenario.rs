@@ -59,6 +59,8 @@ pub enum Shape {
     Backup,
     /// A hub whose partitions lose their quorum and are recovered.
     Recovery,
+    /// A hub that gets another number of partitions.
+    Resize,
 }
 
 impl std::fmt::Display for Shape {
@@ -72,6 +74,7 @@ impl std::fmt::Display for Shape {
             Self::Cluster => f.write_str("--clusters"),
             Self::Backup => f.write_str("--backups"),
             Self::Recovery => f.write_str("--recoveries"),
+            Self::Resize => f.write_str("--resizes"),
         }
     }
 }
@@ -139,6 +142,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
         Shape::Cluster => play_in(whole::world(options.seed, options.keep_trace), whole::play),
         Shape::Backup => backup::play(options),
         Shape::Recovery => recovery::play(options),
+        Shape::Resize => crate::resize::play(options),
     };
     match result {
         Ok(()) => Ok(report(&world)),
@@ -360,7 +364,7 @@ pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
 }
 
 /// Checks that a recursive purge removes the descendants of every execution.
-fn removals_reach_all(world: &mut World) -> Result<(), Violation> {
+pub(crate) fn removals_reach_all(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while let Some(left) = world.left_below_removed() {
         require(world.now < until, "RemovalsReachAll", || format!("{left} is still there"))?;

@@ -14,7 +14,8 @@ use engine::catalog::services::{
     AssignService, ChangeService, Definition, EVERY_NODE, Service, ServiceAction, services,
 };
 use engine::catalog::upgrade::{BeginUpgrade, Member, Phase, Policy, Tally, Upgrade, upgrades};
-use engine::catalog::{self, CLUSTER_VERSION, Command, Entry, NodeState, NodeView, RaiseClusterVersion};
+use engine::catalog::{self, Command, Entry, NodeState, NodeView, RaiseClusterVersion};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{LogId, NodeId};
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;

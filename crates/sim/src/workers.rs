@@ -8,7 +8,7 @@ use engine::event::{Action, ActionKind, CompleteOrchestration, FailureDetails, H
 use engine::id::{Epoch, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{
-    ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn, HOLDING_SINCE, ReplayCheck, TokenEpoch,
+    ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn, ReplayCheck, TokenEpoch,
 };
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{ActivityTask, Turn};
@@ -166,9 +166,7 @@ impl World {
 
     /// In some runs, a share of the workers has incompatible code until the faults end.
     fn has_bad_release(&self) -> bool {
-        self.setup.seed % 24 == 15
-            && !self.healed
-            && self.setup.first_cluster_version().cluster_version() >= HOLDING_SINCE
+        self.setup.seed % 24 == 15 && !self.healed
     }
 
     fn reach_what_is_in(&mut self, events: &[HistoryEvent]) {

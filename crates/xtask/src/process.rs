@@ -29,9 +29,9 @@ pub(crate) fn cargo(arguments: &[&str]) -> Program {
     cargo_in(program(cargo_path()), arguments)
 }
 
-/// Like [`cargo`], at the lowest priority.
+/// Like [`cargo`], at a priority below that of the tests. It is above the simulator's, for which nothing waits.
 pub(crate) fn idle_cargo(arguments: &[&str]) -> Program {
-    cargo_in(program("nice").args(&["-n", "19"]).args(&[cargo_path()]), arguments)
+    cargo_in(program("nice").args(&["-n", "12"]).args(&[cargo_path()]), arguments)
 }
 
 fn cargo_path() -> OsString {

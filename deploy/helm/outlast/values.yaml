@@ -83,7 +83,7 @@ spread:
 podMonitor:
   enabled: false
   labels: {}
-  # With TLS: a Secret whose key `token` holds the token of a viewer credential. The TLS Secret must have `ca.crt`.
+  # With TLS: a Secret whose key `token` holds the token of a monitor credential. The TLS Secret must have `ca.crt`.
   tokenSecret: ""
 
 # RollingUpdate installs a ValidatingAdmissionPolicy, which needs cluster-wide permission. With OnDelete, or before

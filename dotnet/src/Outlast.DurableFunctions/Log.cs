@@ -29,6 +29,15 @@ internal static partial class Log
     [LoggerMessage(EventId = 7, Message = "Dropped a work item of '{InstanceId}', which is redelivered if it is still due. {Problem}")]
     public static partial void WorkItemDropped(this ILogger log, LogLevel level, string instanceId, string problem);
 
-    [LoggerMessage(8, LogLevel.Information, "Stopping after {Count} running work items have finished, or after {Limit}.")]
-    public static partial void Draining(this ILogger log, int count, TimeSpan limit);
+    [LoggerMessage(8, LogLevel.Information, "This host takes no more work from task hub '{Hub}', and finishes {Count} running work items.")]
+    public static partial void Detached(this ILogger log, string hub, int count);
+
+    [LoggerMessage(9, LogLevel.Warning, "This host is passive: it runs no work of task hub '{Hub}'. {Reason}")]
+    public static partial void Passive(this ILogger log, string hub, string reason);
+
+    [LoggerMessage(10, LogLevel.Information, "The function app '{App}' has claimed the work of task hub '{Hub}' at its site.")]
+    public static partial void Claimed(this ILogger log, string app, string hub);
+
+    [LoggerMessage(EventId = 11, Message = "This host cannot renew its claim on task hub '{Hub}', and keeps taking work. {Problem}")]
+    public static partial void ClaimFailed(this ILogger log, LogLevel level, string hub, string problem);
 }

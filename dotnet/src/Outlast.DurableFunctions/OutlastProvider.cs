@@ -38,9 +38,9 @@ internal sealed class OutlastProvider(HubConnection connection, OrchestrationSer
 
     public override bool CheckStatusBeforeRaiseEvent => true;
 
-    public override TimeSpan MaximumDelayTime { get; set; } = LongestTimer;
+    public override TimeSpan MaximumDelayTime { get => SplitTimers.IsSelected ? SplitTimers.LongestUnsplit : field; set; } = LongestTimer;
 
-    public override TimeSpan LongRunningTimerIntervalLength { get; set; } = LongestTimer;
+    public override TimeSpan LongRunningTimerIntervalLength { get => SplitTimers.IsSelected ? SplitTimers.Part : field; set; } = LongestTimer;
 
     /// <summary>The extension logs this, so it must not contain the token.</summary>
     public override JObject ConfigurationJson => new()
@@ -98,14 +98,13 @@ internal sealed class OutlastProvider(HubConnection connection, OrchestrationSer
     public override Task RewindAsync(string instanceId, string reason) =>
         connection.CallAsync((node, call) => node.Hub.RewindInstanceAsync(new() { InstanceId = instanceId, Reason = reason }, call));
 
-    public override Task MakeCurrentAppPrimaryAsync() =>
-        connection.CallAsync((node, call) => node.Lease.MakePrimaryAsync(new(), call));
+    public override Task MakeCurrentAppPrimaryAsync() => service.MakePrimaryAsync();
 
     /// <summary>All functions share one scaler, because they share the backlog.</summary>
     public override bool TryGetTargetScaler(
         string functionId, string functionName, string hubName, string connectionName, out ITargetScaler targetScaler)
     {
-        targetScaler = LazyInitializer.EnsureInitialized(ref scaler, () => new(functionId, connection, service.Limits));
+        targetScaler = LazyInitializer.EnsureInitialized(ref scaler, () => new(functionId, connection, service));
         return true;
     }
 

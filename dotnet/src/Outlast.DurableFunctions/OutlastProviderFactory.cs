@@ -27,6 +27,9 @@ internal sealed class OutlastProviderFactory(
         .FirstOrDefault(option => option.Key.Equals(ConnectionNameOption, StringComparison.OrdinalIgnoreCase))
         .Value?.ToString() ?? "OutlastConnection";
 
+    /// <summary>The lower bound leaves time for a renewal that has to be retried.</summary>
+    private TimeSpan ClaimDuration => TimeSpan.FromSeconds((int)Math.Clamp(options.Value.AppLeaseOptions.LeaseInterval.TotalSeconds, 15, 3_600));
+
     public DurabilityProvider GetDurabilityProvider() => GetDurabilityProvider(new DurableClientAttribute());
 
     public DurabilityProvider GetDurabilityProvider(DurableClientAttribute attribute)
@@ -73,7 +76,9 @@ internal sealed class OutlastProviderFactory(
             }
             var settings = ConnectionSettings.Parse(connectionName, appSettings.Resolve(connectionName)?.Value);
             var connection = new HubConnection(settings, hub);
-            var service = new OrchestrationService(connection, ConcurrencyLimits.From(options.Value), log);
+            var host = HostIdentity.Read(appSettings);
+            var claim = host is null ? null : new SiteClaim(connection, host.App, ClaimDuration, log);
+            var service = new OrchestrationService(connection, ConcurrencyLimits.From(options.Value), host?.FindSlotRefusal(settings), claim, log);
             return new OutlastProvider(connection, service, new OrchestrationClient(connection));
         }
         catch (InvalidOperationException error)

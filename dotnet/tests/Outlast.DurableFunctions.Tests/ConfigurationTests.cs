@@ -28,6 +28,7 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
     [InlineData("Endpoint={tls};CaFile={ca}.missing", "CaFile that cannot be read")]
     [InlineData("Endpoint={tls};TokenFile=secret", "TokenFile that cannot be read")]
     [InlineData("Endpoint={tls};TokenFile={ca};Token=secret", "Remove one")]
+    [InlineData("Endpoint={open};FunctionApp=secret", "List slots such as shop/staging")]
     public void InvalidConnectionStringStopsTheStart(string? connection, string expected)
     {
         using var factory = Factory(connection);
@@ -49,21 +50,51 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
     {
         options.HubName = hub;
         // A node admits any app until it has read a new hub's lease. The first refusal shows that it has.
-        await ConnectUntilRefusedAsync();
+        await ConnectUntilRefusedAsync(app: null);
         logs.Collector.Clear();
-        var log = await ConnectUntilRefusedAsync();
+        var log = await ConnectUntilRefusedAsync(app: null);
+        logs.Collector.Clear();
+        log += await ConnectUntilRefusedAsync(app: "shop");
         Assert.DoesNotContain("Connected", log);
         Assert.DoesNotContain("secret", log);
         Assert.DoesNotContain(server.ClientToken, log);
 
-        async Task<string> ConnectUntilRefusedAsync()
+        async Task<string> ConnectUntilRefusedAsync(string? app)
         {
-            using var factory = Factory(connection);
+            using var factory = Factory(connection, app);
             await factory.GetDurabilityProvider().StartAsync();
             var lines = await WaitForLogAsync(expected);
             await factory.GetDurabilityProvider().StopAsync();
             return lines;
         }
+    }
+
+    [Theory]
+    [InlineData("")]
+    [InlineData(";FunctionApp=shop/canary,shop-test/staging")]
+    public async Task UnlistedSlotIsPassive(string key)
+    {
+        const string Remedy = "add FunctionApp=shop/staging to the app setting 'OutlastConnection'";
+        using var factory = Factory("Endpoint={open};App=shop" + key, "shop", "staging");
+        await factory.GetDurabilityProvider().StartAsync();
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(factory.GetDurabilityProvider().MakeCurrentAppPrimaryAsync);
+        await factory.GetDurabilityProvider().StopAsync();
+        Assert.Contains(Remedy, error.Message);
+        Assert.Contains(Remedy, Assert.Single(Problems));
+    }
+
+    [Theory]
+    [InlineData(null, null, "")]
+    [InlineData("Shop", null, "")]
+    [InlineData("shop", "Production", "")]
+    [InlineData("shop", "production", ";FunctionApp=shop/staging")]
+    [InlineData("shop", "staging", ";FunctionApp=shop/canary, Shop/Staging")]
+    public async Task ProductionOrListedSlotConnects(string? app, string? slot, string key)
+    {
+        using var factory = Factory("Endpoint={open};App=shop" + key, app, slot);
+        await factory.GetDurabilityProvider().StartAsync();
+        await WaitForLogAsync("Connected to task hub 'orders'");
+        Assert.Empty(Problems);
     }
 
     [Fact]
@@ -131,7 +162,7 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
     private Task<string> WaitForLogAsync(string text) =>
         Wait.ForAsync(() => Task.FromResult(string.Join('\n', logs.Collector.GetSnapshot())), log => log.Contains(text));
 
-    private OutlastProviderFactory Factory(string? template)
+    private OutlastProviderFactory Factory(string? template, string? app = null, string? slot = null)
     {
         var connection = template?
             .Replace("{open}", server.Node.GrpcUrl)
@@ -140,7 +171,9 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
             .Replace("{closed}", $"http://127.0.0.1:{TestEnvironment.ReservePort()}")
             .Replace("{ca}", server.Node.CaFile)
             .Replace("{client}", server.ClientToken);
-        var settings = new ConfigurationBuilder().AddInMemoryCollection([new("OutlastConnection", connection)]).Build();
+        var settings = new ConfigurationBuilder()
+            .AddInMemoryCollection([new("OutlastConnection", connection), new("WEBSITE_SITE_NAME", app), new("WEBSITE_SLOT_NAME", slot)])
+            .Build();
         return new(Options.Create(options), new WebJobsConnectionInfoProvider(settings), new LoggerFactory([logs]));
     }
 

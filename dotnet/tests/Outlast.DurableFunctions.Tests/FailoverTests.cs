@@ -1,6 +1,6 @@
 namespace Outlast.DurableFunctions.Tests;
 
-/// <summary>Two copies of an app that differ only in <c>OutlastConnection</c>.</summary>
+/// <summary>Two copies of an app that differ only in their names and <c>OutlastConnection</c>.</summary>
 public sealed class FailoverTests
 {
     private const string Primary = "This app is the primary of task hub 'orders'";
@@ -48,7 +48,21 @@ public sealed class FailoverTests
         await Task.WhenAll(orders.Select(east.FinishOrderAsync));
     }
 
-    private static FunctionApp AppAt(OutlastNode node) => new("dotnet-isolated", FunctionApp.ConnectedTo(node));
+    [Fact]
+    public async Task BothAppsWorkWhenEverySiteOwnsTheHub()
+    {
+        using var sites = new TwoSites();
+        await sites.StartAsync();
+        await sites.West.CliAsync("lease", "ownership", "orders", "every-site");
+        // With one slot each, a burst of orders exceeds whichever app the server prefers.
+        using var west = AppAt(sites.West, (FunctionApp.Option + "maxConcurrentOrchestratorFunctions", "1"));
+        using var east = AppAt(sites.East, (FunctionApp.Option + "maxConcurrentOrchestratorFunctions", "1"));
+        await Task.WhenAll(west.Process.WaitForLineAsync(Primary), east.Process.WaitForLineAsync(Primary));
+        await FunctionApp.RunOrdersUntilAllExecuteAsync(west, east);
+    }
+
+    private static FunctionApp AppAt(OutlastNode node, params (string, string)[] settings) =>
+        new("dotnet-isolated", [("WEBSITE_SITE_NAME", $"shop-{node.Settings["location.site"]}"), FunctionApp.ConnectedTo(node), .. settings]);
 
     private static string StandbyFor(string site) => $"This app is on standby: task hub 'orders' is owned by site '{site}'";
 

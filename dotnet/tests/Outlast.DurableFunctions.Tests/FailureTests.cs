@@ -8,6 +8,8 @@ public sealed class FailureTests
     [Theory]
     [InlineData("reason", null, false)]
     [InlineData("reason", """{"$type":"Shop.Declined, Shop"}""", false)]
+    [InlineData("reason", """{"$type":"Shop.Declined, Shop","InnerException":{"Message":null,"InnerException":7}}""", false)]
+    [InlineData("reason", """{"$type":"Shop.Declined, Shop","InnerException":{""", false)]
     [InlineData("declined", null, true)]
     [InlineData("reason", "details", true)]
     public void FailureSurvivesTheProtocol(string reason, string? details, bool isStructured)

@@ -50,7 +50,7 @@ public sealed class HostingTests : IAsyncLifetime
         var id = await older.StartAsync("Gated", gate);
         await older.Process.WaitForLineAsync("at the gate", skip: 1);
         var exit = older.Process.WaitForExitAsync();
-        await older.Process.WaitForLineAsync("Stopping after");
+        await older.Process.WaitForLineAsync("finishes 2 running work items");
 
         using var newer = new FunctionApp("dotnet", FunctionApp.ConnectedTo(Node));
         Assert.Equal(2, await newer.RunAsync<int>("Sequence", 2));

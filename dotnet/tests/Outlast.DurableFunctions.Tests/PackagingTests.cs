@@ -38,6 +38,12 @@ public sealed class PackagingTests : IDisposable
         AssertLoadable(await BuildCopyAsync("templates"), assemblies: ".");
     }
 
+    /// <summary>The tests' own host references a version of the queue extension that a .NET 8 host cannot load.</summary>
+    [Fact]
+    public void ExtensionForANewerHostIsDetected() => Assert.Contains(
+        "Microsoft.Azure.WebJobs.Extensions.Storage.Queues.dll needs Microsoft.Extensions.Options 10.0.0.0",
+        OldestHost.FindUnmetReferences(AppContext.BaseDirectory));
+
     public void Dispose() => root.Delete(recursive: true);
 
     private static void AssertLoadable(string output, string assemblies)
@@ -48,6 +54,7 @@ public sealed class PackagingTests : IDisposable
         Assert.Superset(
             new HashSet<string?> { "Outlast.DurableFunctions.dll", "Grpc.Net.Client.dll", "Google.Protobuf.dll" },
             Directory.GetFiles(Path.Combine(output, assemblies)).Select(Path.GetFileName).ToHashSet());
+        Assert.Empty(OldestHost.FindUnmetReferences(Path.Combine(output, assemblies)));
     }
 
     private async Task<string> BuildCopyAsync(string source)

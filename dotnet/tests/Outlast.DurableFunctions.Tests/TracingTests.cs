@@ -23,7 +23,7 @@ public sealed class TracingTests(Backend backend) : IClassFixture<Backend>
         };
         ActivitySource.AddActivityListener(listener);
         using var connection = new HubConnection(ConnectionSettings.Parse("test", $"Endpoint={backend.Node.GrpcUrl}"), "orders");
-        using var worker = new TaskHubWorker(new OrchestrationService(connection, new(1, 1, 1, null), NullLogger.Instance));
+        using var worker = new TaskHubWorker(new OrchestrationService(connection, new(1, 1, 1, null), slotRefusal: null, claim: null, NullLogger.Instance));
         await worker.AddTaskOrchestrations(typeof(Traced)).AddTaskActivities(typeof(ReadTraceId)).StartAsync();
         var client = new TaskHubClient(new OrchestrationClient(connection));
 

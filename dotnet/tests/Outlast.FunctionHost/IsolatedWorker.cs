@@ -30,7 +30,11 @@ internal sealed class IsolatedWorker(FunctionCatalog catalog)
         }
         catch (Exception error)
         {
-            throw FunctionCatalog.WorkerFailure(JsonSerializer.Serialize(new { errorType = error.GetType().FullName, errorMessage = error.Message }));
+            throw FunctionCatalog.WorkerFailure(JsonSerializer.Serialize(Describe(error)));
         }
     });
+
+    /// <summary>The JSON form of <c>TaskFailureDetails</c>, in which the worker reports an activity's exception.</summary>
+    private static object? Describe(Exception? error) =>
+        error is null ? null : new { errorType = error.GetType().FullName, errorMessage = error.Message, innerFailure = Describe(error.InnerException) };
 }

@@ -2,6 +2,7 @@
 // App settings are environment variables. The arguments, if any, are the language worker's command.
 using Microsoft.Azure.WebJobs;
 using Microsoft.Azure.WebJobs.Extensions.DurableTask;
+using Microsoft.Azure.WebJobs.Host;
 using Microsoft.Azure.WebJobs.Host.Config;
 using Microsoft.Azure.WebJobs.Host.Scale;
 using Microsoft.Extensions.Configuration;
@@ -42,28 +43,61 @@ switch (Environment.GetEnvironmentVariable("FUNCTIONS_WORKER_RUNTIME"))
         break;
 }
 
-var hostJson = new ConfigurationBuilder().AddJsonFile(Path.Combine(AppContext.BaseDirectory, "host.json")).Build();
-var builder = new HostBuilder()
-    .ConfigureAppConfiguration(settings => settings
-        .AddInMemoryCollection(hostJson.AsEnumerable().ToDictionary(entry => $"AzureWebJobs:{entry.Key}", entry => entry.Value))
-        .AddEnvironmentVariables())
-    .ConfigureLogging((context, log) => log
-        .AddSimpleConsole(console => console.SingleLine = true)
-        .SetMinimumLevel(context.Configuration.GetValue("LogLevel", LogLevel.Warning))
-        .AddFilter("Host.Triggers.DurableTask.Outlast", LogLevel.Information))
-    .ConfigureWebJobs(jobs => jobs.AddDurableTask().AddAzureStorageQueues().UseWebJobsStartup<OutlastStartup>())
-    .ConfigureServices(services => services.AddSingleton<ITypeLocator>(catalog).AddSingleton<IWebHookProvider, Webhooks>());
-
-using var host = builder.Build();
-await host.StartAsync();
-await host.Services.GetRequiredService<IJobHost>().CallAsync(nameof(ClientBinding.Capture));
-var extension = host.Services.GetServices<IExtensionConfigProvider>().OfType<DurableTaskExtension>().Single();
+var host = await StartHostAsync();
+var replaced = Task.CompletedTask;
 Console.WriteLine("host ready");
 LineRpc.Serve(async (method, arguments) => method switch
 {
-    "http" => await Webhooks.SendAsync(extension, (string)arguments[0]!, (string)arguments[1]!, (string?)arguments[2]),
+    "http" => await Webhooks.SendAsync(Extension(), (string)arguments[0]!, (string)arguments[1]!, (string?)arguments[2]),
     "scale" => (await host.Services.GetRequiredService<ITargetScalerManager>().GetTargetScalers().Single().GetScaleResultAsync(new())).TargetWorkerCount,
     "memory" => new { heap = GC.GetTotalMemory(forceFullCollection: true), resident = Environment.WorkingSet },
+    "drain" => Drain(),
+    "resume-host" => await ResumeAsync(),
     _ => await callClient(method, arguments),
 });
-await host.StopAsync();
+await Task.WhenAll(replaced, StopHostAsync(host));
+
+DurableTaskExtension Extension() => host.Services.GetServices<IExtensionConfigProvider>().OfType<DurableTaskExtension>().Single();
+
+// Like /admin/host/drain, which does not wait for the listeners.
+object? Drain()
+{
+    _ = host.Services.GetRequiredService<IDrainModeManager>().EnableDrainModeAsync(default);
+    return null;
+}
+
+// Like /admin/host/resume, which replaces the drained host within its process.
+async Task<object?> ResumeAsync()
+{
+    var drained = host;
+    host = await StartHostAsync();
+    replaced = Task.WhenAll(replaced, StopHostAsync(drained));
+    return null;
+}
+
+async Task<IHost> StartHostAsync()
+{
+    var hostJson = new ConfigurationBuilder().AddJsonFile(Path.Combine(AppContext.BaseDirectory, "host.json")).Build();
+    var started = new HostBuilder()
+        .ConfigureAppConfiguration(settings => settings
+            .AddInMemoryCollection(hostJson.AsEnumerable().ToDictionary(entry => $"AzureWebJobs:{entry.Key}", entry => entry.Value))
+            .AddEnvironmentVariables())
+        .ConfigureLogging((context, log) => log
+            .AddSimpleConsole(console => console.SingleLine = true)
+            .SetMinimumLevel(context.Configuration.GetValue("LogLevel", LogLevel.Warning))
+            .AddFilter("Host.Triggers.DurableTask.Outlast", LogLevel.Information))
+        .ConfigureWebJobs(jobs => jobs.AddDurableTask().AddAzureStorageQueues().UseWebJobsStartup<OutlastStartup>())
+        .ConfigureServices(services => services.AddSingleton<ITypeLocator>(catalog).AddSingleton<IWebHookProvider, Webhooks>())
+        .Build();
+    await started.StartAsync();
+    await started.Services.GetRequiredService<IJobHost>().CallAsync(nameof(ClientBinding.Capture));
+    return started;
+}
+
+static async Task StopHostAsync(IHost running)
+{
+    using (running)
+    {
+        await running.StopAsync();
+    }
+}

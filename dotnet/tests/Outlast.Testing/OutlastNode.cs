@@ -64,6 +64,9 @@ public sealed class OutlastNode : IDisposable
     /// <summary>Runs a command that must succeed against this node, and returns its standard output.</summary>
     public Task<string> CliAsync(params string[] arguments) => ChildProcess.RunAsync(Binary, [.. arguments, "--server", HttpUrl]);
 
+    /// <summary>Returns the node's metrics in the Prometheus text format.</summary>
+    public Task<string> MetricsAsync() => Http.GetStringAsync($"{HttpUrl}/metrics");
+
     public void Kill() => process?.Dispose();
 
     public void Dispose()

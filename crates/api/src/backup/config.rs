@@ -1,62 +1,128 @@
 //! Backup configuration, status, restore points and freezes.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Warning;
-use crate::client::operations;
+use crate::args;
+use crate::operation::operations;
 
 operations! {
+    tag = "backup";
+
     /// Returns the backup status of every task hub.
-    fn backup_status() -> BackupStatus = GET "/api/v1/backup";
+    ShowBackupStatus = GET "/api/v1/backup" {
+        fn backup_status() -> BackupStatus;
+        need: Need::Node(Action::Read),
+        id: Some("backupStatus"),
+    }
+
     /// Returns the backup status of a task hub.
-    fn hub_backup_status(hub: &str) -> BackupStatus = GET "/api/v1/hubs/{hub}/backup";
+    ShowHubBackupStatus = GET "/api/v1/hubs/{hub}/backup" {
+        fn hub_backup_status(hub: String) -> BackupStatus;
+        need: Need::Hub(Action::Read),
+        id: Some("hubBackupStatus"),
+    }
+
     /// Sets or clears the default backup location.
-    fn set_default_backup() -> BackupChange = PUT "/api/v1/backup", query: BackupDryRun, body: BackupSpec;
+    ///
+    /// New task hubs receive it, and so do existing ones that were never configured. Other hubs keep their location.
+    SetDefaultBackup = PUT "/api/v1/backup" {
+        fn set_default_backup() -> BackupChange,
+            query: BackupDryRun, body: BackupSpec, dry_run: |it| it.query.dry_run;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+        wait: TRANSFER_WAIT,
+    }
+
     /// Enables, changes or disables the backup of a task hub.
-    fn set_backup(hub: &str) -> BackupChange =
-        PUT "/api/v1/hubs/{hub}/backup", query: BackupChangeQuery, body: BackupSpec;
+    ///
+    /// The store is probed first. A new location starts a new archive. The current one receives the last writes.
+    SetBackup = PUT "/api/v1/hubs/{hub}/backup" {
+        fn set_backup(hub: String) -> BackupChange,
+            query: BackupChangeQuery, body: BackupSpec, dry_run: |it| it.query.dry_run;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+        wait: TRANSFER_WAIT,
+    }
+
     /// Lists the restorable ranges and gaps of a task hub.
-    fn list_archives(hub: &str) -> ArchiveList = GET "/api/v1/hubs/{hub}/backup/archives", query: ArchiveQuery;
+    ListArchives = GET "/api/v1/hubs/{hub}/backup/archives" {
+        fn list_archives(hub: String) -> ArchiveList, query: ArchiveQuery;
+        need: Need::Hub(Action::Read),
+        wait: TRANSFER_WAIT,
+    }
+
     /// Stops all writes and work of a task hub.
-    fn freeze_hub(hub: &str) -> FreezeReceipt = POST "/api/v1/hubs/{hub}/freeze", query: BackupDryRun;
+    ///
+    /// Reads, replication and backup continue.
+    FreezeHub = POST "/api/v1/hubs/{hub}/freeze" {
+        fn freeze_hub(hub: String) -> FreezeReceipt, query: BackupDryRun, dry_run: |it| it.query.dry_run;
+        need: Need::Hub(Action::Repair),
+        policy: Policy::Always(AdminOp::FreezeHub),
+    }
+
     /// Resumes a frozen task hub.
-    fn thaw_hub(hub: &str) -> FreezeReceipt = POST "/api/v1/hubs/{hub}/thaw", query: ThawQuery;
+    ///
+    /// A thaw that takes over from another cluster needs attestation by a recovery admin. Any other thaw needs an operator.
+    ThawHub = POST "/api/v1/hubs/{hub}/thaw" {
+        fn thaw_hub(hub: String) -> FreezeReceipt, query: ThawQuery, dry_run: |it| it.query.dry_run;
+        need: Need::HubOr(Action::Repair, Action::Recover, "in a takeover"),
+        policy: Policy::Always(AdminOp::ThawHub),
+        wait: STORE_WAIT,
+    }
 }
 
 /// The desired backup location.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 pub struct BackupSpec {
     /// A `file://`, `s3://`, `az://` or `gs://` URL. Empty disables backup and keeps the archive.
+    #[arg(
+        long,
+        value_name = "URL",
+        value_parser = args::not_empty(),
+        help = "A location that every node can reach: `file:///DIRECTORY`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or `gs://BUCKET/PREFIX`",
+    )]
     pub to: String,
     /// Retention period, from 1 to 3650. By default the current one, or else 7.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(
+        long = "keep",
+        value_name = "DURATION",
+        value_parser = args::duration::days,
+        help = "How far back restore points are kept, in whole days [default: unchanged, or 7d]",
+    )]
     pub keep_days: Option<u32>,
     /// Start a backup in a bucket although the nodes have no encryption key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
     pub allow_unencrypted: bool,
 }
 
 /// Parameters of a backup change or a freeze.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub struct BackupDryRun {
     /// Validate the request without changing anything or contacting the store.
+    #[arg(long)]
     pub dry_run: bool,
 }
 
 /// Parameters of a change to a task hub's backup.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
 pub struct BackupChangeQuery {
     /// Validate the request without changing anything or contacting the store.
+    #[arg(long)]
     pub dry_run: bool,
     /// Move or disable the backup even if the last writes cannot be uploaded to its current location.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
     pub allow_incomplete_backup: bool,
 }
 
@@ -149,15 +215,18 @@ pub struct BackupVerification {
 }
 
 /// Selects archives. `from` and `archive` require the recovery-admin role for all hubs.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub struct ArchiveQuery {
     /// Backup location. By default the hub's own, or else the cluster's.
+    #[arg(long, value_name = "URL")]
     pub from: Option<String>,
-    /// Archive ID.
+    /// Archive ID, for a location that holds several hubs of this name.
+    #[arg(long, value_name = "ID")]
     pub archive: Option<String>,
     /// Checks only that objects are present, even in a small archive. For callers that poll.
+    #[arg(skip)]
     pub presence_only: Option<bool>,
 }
 
@@ -249,19 +318,24 @@ pub struct TimeRange {
 }
 
 /// Parameters of a thaw.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ThawQuery {
     /// Report what a thaw requires, without changing anything.
+    #[arg(long)]
     pub dry_run: bool,
     /// Attest that the source of a takeover cannot run. Requires the recovery-admin role for all hubs.
+    #[arg(skip)]
     pub attest_source_dead: bool,
-    /// Thaw a restored hub that has fewer replicas than its minimum.
+    /// Do not wait until a restored hub has its minimum number of replicas.
+    #[arg(long)]
     pub accept_single_copy: bool,
-    /// With `attest_source_dead`: take over although the source may be running, and give up its later writes.
+    /// In an attested takeover, proceed although the source may be running, and give up its later writes. The thaw then
+    /// waits until the source must have stopped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
     pub force: bool,
 }
 

@@ -1,14 +1,24 @@
 //! The history of a task hub in its backup location, and the expiry of its earlier archives.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::BackupTask;
-use crate::client::operations;
+use crate::operation::operations;
 
 operations! {
+    tag = "backup";
+
     /// Starts a task that deletes archives which a task hub no longer writes.
-    fn expire_archives(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/expire", body: ExpireRequest;
+    ///
+    /// Their restore points are lost. If the task is interrupted, repeat it.
+    ExpireArchives = POST "/api/v1/hubs/{hub}/backup/expire" {
+        fn expire_archives(hub: String) -> BackupTask, body: ExpireRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::ExpireBackup),
+        statuses: &[(202, "")],
+    }
 }
 
 /// An event in the history of a task hub.
@@ -35,15 +45,18 @@ pub struct BackupHistoryRecord {
 }
 
 /// Request to delete archives.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct ExpireRequest {
     /// Backup location. By default the hub's own, or else the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "URL")]
     pub from: Option<String>,
     /// Delete these archives, whatever their age. By default, those past the retention and undelete periods.
+    #[arg(long = "archive", value_name = "ID")]
     pub archives: Vec<String>,
     /// Only report what would be deleted.
+    #[arg(long)]
     pub dry_run: bool,
 }
 

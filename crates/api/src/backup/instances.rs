@@ -1,22 +1,47 @@
 //! Purge records, and the restore of a single instance or entity.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::client::operations;
+use crate::operation::operations;
 use crate::{BackupSource, BackupTask};
 
 operations! {
+    tag = "backup";
+
     /// Lists recent purges by ID and entity deletions.
-    fn list_purges(hub: &str) -> PurgeList = GET "/api/v1/hubs/{hub}/purges", query: PurgeListQuery;
-    /// Starts a task that restores one instance or entity.
-    fn restore_instance(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/restore-instance", body: InstanceRestoreRequest;
+    ///
+    /// Purges by filter are in the audit log instead.
+    ListPurges = GET "/api/v1/hubs/{hub}/purges" {
+        fn list_purges(hub: String) -> PurgeList, query: PurgeListQuery;
+        need: Need::Hub(Action::Read),
+        tag: "instances",
+    }
+
+    /// Starts a task that restores one instance or entity from the backup.
+    RestoreInstance = POST "/api/v1/hubs/{hub}/backup/restore-instance" {
+        fn restore_instance(hub: String) -> BackupTask,
+            body: InstanceRestoreRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Hub(Action::Recover),
+        policy: Policy::PerRequest,
+        statuses: &[(202, "")],
+    }
+
     /// Starts a task that restores what was purged in an interval.
-    fn restore_purged(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/restore-purged", body: PurgedRestoreRequest;
+    ///
+    /// It overwrites nothing, so repeating it restores only what is still missing.
+    RestorePurged = POST "/api/v1/hubs/{hub}/backup/restore-purged" {
+        fn restore_purged(hub: String) -> BackupTask,
+            body: PurgedRestoreRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Hub(Action::Recover),
+        policy: Policy::PerRequest,
+        statuses: &[(202, "")],
+    }
 }
 
 /// Filters purge records.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub struct PurgeListQuery {
@@ -26,6 +51,7 @@ pub struct PurgeListQuery {
     /// Maximum number of records. The default is 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[param(maximum = 65535)]
+    #[arg(long, help = "Maximum number of records [default: 100; all with -o ids or -o jsonl]")]
     pub limit: Option<u16>,
 }
 

@@ -16,15 +16,3 @@ pub use instances::*;
 pub use replay::*;
 pub use restores::*;
 pub use tasks::*;
-
-pub(crate) fn operations() -> Vec<crate::Operation> {
-    [
-        config::operations(),
-        history::operations(),
-        instances::operations(),
-        replay::operations(),
-        restores::operations(),
-        tasks::operations(),
-    ]
-    .concat()
-}

@@ -1,15 +1,26 @@
 //! Resubmission of archived client commands.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::client::operations;
+use crate::args;
 use crate::keyword::keywords;
+use crate::operation::operations;
 use crate::{BackupTask, LostRequest, Omission};
 
 operations! {
+    tag = "backup";
+
     /// Starts a task that lists archived client commands and resubmits them.
-    fn replay_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/replay", body: ReplayRequest;
+    ///
+    /// Requires the role for all hubs, because the archive can belong to another hub.
+    ReplayBackup = POST "/api/v1/hubs/{hub}/backup/replay" {
+        fn replay_backup(hub: String) -> BackupTask, body: ReplayRequest, dry_run: |it| it.body.dry_run;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::ReplayBackup),
+        statuses: &[(202, "")],
+    }
 }
 
 /// A kind of client command.
@@ -56,44 +67,65 @@ impl ReplayKind {
 }
 
 /// Selects archived commands and the task hub that receives them.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplayRequest {
     /// Start of the window, exclusive. By default the window holds what the last restore or recovery rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub since: Option<String>,
     /// End of the window, inclusive. By default the end of the archive.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub until: Option<String>,
     /// Backup location. Requires `since`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub from: Option<String>,
     /// Read only this archive. Without `since`, the part of it that the hub lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(skip)]
     pub archive: Option<String>,
     /// Selects what a failover lost, by the number of its receipt. Excludes `since`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = "uint64")]
+    #[arg(skip)]
     pub failover: Option<u64>,
     /// The task hub that receives the commands. By default the same one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HUB")]
     pub into: Option<String>,
     /// Only these instances or entities.
+    #[arg(long = "instance", value_name = "ID")]
     pub instances: Vec<String>,
     /// Only these kinds. By default `start`, `raise` and `signal`.
+    #[arg(
+        long = "kind",
+        value_name = "KIND",
+        value_delimiter = ',',
+        value_parser = args::choice::<ReplayKind>(&["start", "raise", "signal", "suspend", "resume", "terminate", "restart", "rewind", "purge"]),
+    )]
     pub kinds: Vec<ReplayKind>,
     /// Only the commands at these positions, or in ranges such as `3.1207-1300`.
+    #[arg(long = "position", value_name = "POSITION", value_delimiter = ',')]
     pub positions: Vec<String>,
     /// Also resubmit commands whose original the receiving hub already contains.
+    #[arg(
+        long,
+        help = "Also resubmit commands whose original the hub already contains, and with --position those that were refused"
+    )]
     pub again: bool,
     /// Also send a command, such as a purge, to an instance that was started after its original.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[arg(skip)]
     pub allow_newer_targets: bool,
     /// Attests that no node ran on an older copy of its disk at the window's `unverified_restarts`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[arg(skip)]
     pub attest_latest_disk: bool,
     /// List the commands, and submit none.
+    #[arg(long)]
     pub dry_run: bool,
 }
 

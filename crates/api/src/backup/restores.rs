@@ -2,42 +2,80 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::client::operations;
+use crate::operation::operations;
 use crate::{BackupProgress, BackupSource, BackupTask, Differences, RestorePoint, Warning};
 
 operations! {
+    tag = "backup";
+
     /// Starts a task that plans and previews the restore of task hubs.
-    fn plan_restore() -> BackupTask = POST "/api/v1/restore-plans/hubs", body: RestoreRequest;
+    PlanRestore = POST "/api/v1/restore-plans/hubs" {
+        fn plan_restore() -> BackupTask, body: RestoreRequest, dry_run: |_| true;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+        statuses: &[(202, "")],
+    }
+
     /// Starts a task that plans the restore of a cluster.
-    fn plan_cluster_restore() -> BackupTask = POST "/api/v1/restore-plans/cluster", body: ClusterRestoreRequest;
+    PlanClusterRestore = POST "/api/v1/restore-plans/cluster" {
+        fn plan_cluster_restore() -> BackupTask, body: ClusterRestoreRequest, dry_run: |_| true;
+        need: Need::Node(Action::Recover),
+        statuses: &[(202, "")],
+    }
+
     /// Starts exactly the restores of a plan.
-    fn start_restores() -> RestoreList = POST "/api/v1/restores", body: StartRestores;
+    ///
+    /// They are stored in the catalog, and continue without the caller and across node restarts.
+    ApplyRestorePlan = POST "/api/v1/restores" {
+        fn start_restores() -> RestoreList, body: StartRestores;
+        need: Need::Node(Action::Recover),
+        policy: Policy::PerRequest,
+        id: Some("startRestores"),
+    }
+
     /// Lists running restores and the receipts of recent ones.
-    fn list_restores() -> RestoreList = GET "/api/v1/restores";
+    ListRestores = GET "/api/v1/restores" {
+        fn list_restores() -> RestoreList;
+        need: Need::Node(Action::Read),
+    }
+
     /// Returns a running restore or its receipt.
-    fn show_restore(number: u32) -> Restore = GET "/api/v1/restores/{number}";
+    ShowRestore = GET "/api/v1/restores/{number}" {
+        fn show_restore(number: u32) -> Restore;
+        need: Need::Node(Action::Read),
+    }
+
     /// Cancels a restore that has not created its hub yet.
-    fn cancel_restore(number: u32) -> Restore = POST "/api/v1/restores/{number}/cancel";
+    CancelRestore = POST "/api/v1/restores/{number}/cancel" {
+        fn cancel_restore(number: u32) -> Restore;
+        need: Need::Node(Action::Recover),
+        policy: Policy::Always(AdminOp::AbortRestore),
+    }
 }
 
 /// Request to plan the restore of task hubs to one time.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct RestoreRequest {
     /// 1 to 10 task hubs.
+    #[arg(skip)]
     pub hubs: Vec<RestoreTarget>,
     /// The restore point. For several hubs, `latest` is the newest time that all have archived.
     #[serde(default)]
+    #[command(flatten)]
     pub source: BackupSource,
     /// Skip the preview, which reads the whole backup.
     #[serde(default)]
+    #[arg(long)]
     pub no_preview: bool,
     /// Restore copies that never fence or write to their source, have no backup and send no webhooks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
     pub rehearsal: bool,
 }
 
@@ -56,26 +94,36 @@ pub struct RestoreTarget {
 }
 
 /// Request to plan the restore of a cluster into this empty one.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ClusterRestoreRequest {
-    /// Backup location.
+    /// Backup location of the lost cluster.
+    #[arg(long, value_name = "URL")]
     pub from: String,
-    /// The time for all hubs. By default each hub's newest restore point.
+    /// The restore point of all hubs, such as 2027-01-05T09:00:00Z or "10m ago". By default the newest of each.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "TIME")]
     pub at: Option<String>,
     /// Backup ID of the source, if several clusters use the location.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ID")]
     pub cluster: Option<String>,
     /// Task hubs to leave out. It must name every hub that had no backup.
     #[serde(default)]
+    #[arg(long, value_name = "HUB")]
     pub skip: Vec<String>,
-    /// Import credentials too. This also requires the security-admin role.
+    /// Import credentials also from an unencrypted backup, or in a rehearsal. This requires the `security-admin` role too.
     #[serde(default)]
+    #[arg(long)]
     pub with_credentials: bool,
+    /// Import no credentials, for example after a breach. By default, a takeover imports those of an encrypted backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long, conflicts_with = "with_credentials")]
+    pub without_credentials: bool,
     /// Restore copies that never fence or write to their source, have no backup and send no webhooks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
     pub rehearsal: bool,
 }
 

@@ -1,64 +1,106 @@
 //! Operations that read whole archives. They run as tasks on the node that received the request.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::RestorePlan;
-use crate::client::operations;
+use crate::operation::operations;
 
 operations! {
+    tag = "backup";
+
     /// Starts a task that ends once everything acknowledged so far is restorable.
-    fn create_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/create", query: CreateBackupQuery;
+    CreateBackup = POST "/api/v1/hubs/{hub}/backup/create" {
+        fn create_backup(hub: String) -> BackupTask, query: CreateBackupQuery, dry_run: |_| true;
+        need: Need::Hub(Action::Repair),
+        statuses: &[(202, "")],
+    }
+
     /// Starts a task that verifies a restore point.
-    fn verify_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/verify", body: BackupSource;
+    ///
+    /// It restores the point into scratch files and checks checksums, state digests and message cursors. Without a
+    /// time, it also reads every object that another restore point needs.
+    VerifyBackup = POST "/api/v1/hubs/{hub}/backup/verify" {
+        fn verify_backup(hub: String) -> BackupTask, body: BackupSource, dry_run: |_| true;
+        need: Need::HubOr(Action::Repair, Action::Recover, "with `from` or `archive`"),
+        input: Input::OptionalObject,
+        statuses: &[(202, "")],
+    }
+
     /// Starts a task that compares a restore point with a live hub or another restore point.
-    fn diff_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/diff", body: DiffRequest;
-    /// Returns the progress, result or error of a task.
-    fn show_backup_task(task: &str) -> BackupTask = GET "/api/v1/backup/tasks/{task}";
+    DiffBackup = POST "/api/v1/hubs/{hub}/backup/diff" {
+        fn diff_backup(hub: String) -> BackupTask, body: DiffRequest, dry_run: |_| true;
+        need: Need::HubOr(Action::Repair, Action::Recover, "with `from` or `archive`"),
+        input: Input::OptionalObject,
+        statuses: &[(202, "")],
+    }
+
+    /// Returns the progress, result or error of a backup task.
+    ///
+    /// Waits up to a second for the task to end. A task exists only on the node that started it, and only for the caller
+    /// who started it. It is cancelled after a minute without a poll, and its result is kept for up to 15 minutes.
+    ShowBackupTask = GET "/api/v1/backup/tasks/{task}" {
+        fn show_backup_task(task: String) -> BackupTask;
+        need: Need::Somewhere(Action::Read),
+    }
 }
 
 /// Parameters of an on-demand backup.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams, Args)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct CreateBackupQuery {
-    /// Also upload a new snapshot of every partition.
+    /// Also upload a new snapshot of every partition, so that a restore needs no older objects.
+    #[arg(long)]
     pub snapshot: bool,
-    /// Declare the earlier store lost, and continue in whatever is at the hub's backup URL now.
+    /// Declare the earlier store lost, not just unmounted, and continue in whatever is at the hub's backup URL now.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[arg(long)]
     pub new_store: bool,
 }
 
 /// Selects a restore point. `from` and `archive` require the recovery-admin role for all hubs.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct BackupSource {
-    /// An RFC 3339 time, a relative time such as `10m ago`, or `latest`, which is the default.
+    /// The restore point: a time such as 2027-01-05T09:00:00Z or "10m ago", or `latest`, which is the default.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "TIME")]
     pub at: Option<String>,
     /// Backup location. By default the hub's own, or else the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "URL")]
     pub from: Option<String>,
     /// Archive ID, for a location that holds several hubs of this name.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "ID")]
     pub archive: Option<String>,
 }
 
 /// Request to compare a restore point with another state.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct DiffRequest {
     /// The restore point.
+    #[command(flatten)]
     pub source: BackupSource,
     /// The task hub to compare with. By default the same one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "HUB")]
     pub against_hub: Option<String>,
-    /// Compare with this restore point of that hub instead of its live state.
+    /// Compare with this restore point of that hub, which may be `latest`, instead of its live state.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(long, value_name = "TIME")]
     pub against_at: Option<String>,
     /// How many instances and how many entities to name, up to 1000. The default is 20.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        help = "How many instances and how many entities to name, up to 1000 [default: 20; all with -o ids]"
+    )]
     pub samples: Option<usize>,
 }
 

@@ -6,11 +6,11 @@ use std::fmt;
 use engine::time::Timestamp;
 
 use super::gaps::Gaps;
-use super::{Frontier, Mark, Stamp};
 use crate::Error;
+use crate::concurrency::for_partitions;
 use crate::listing::END;
+use crate::objects::{Frontier, Mark, Stamp};
 use crate::partition_log::PartitionLog;
-use crate::timeline::for_partitions;
 
 /// Archived entries that no restore point contains, because they may be another copy's.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use engine::time::Timestamp;
 
-use super::{Mark, Stamp};
 use crate::layout::parse_index;
-use crate::objects::Segment;
+use crate::objects::{Mark, Segment, Stamp};
 use crate::partition_log::PartitionLog;
 use crate::{Archive, Error};
 

@@ -18,7 +18,7 @@ pub use check::{Check, claim_of};
 pub use engine::catalog::backup::{Cause, Record, incarnation};
 use engine::time::Timestamp;
 pub use expiry::{expiry_time, is_pinned, objects_of};
-pub use store::HubNames;
+pub use store::{HubNames, describe};
 
 use crate::objects::{Claim, Descriptor};
 use crate::{Archive, Error};

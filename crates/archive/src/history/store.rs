@@ -5,10 +5,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use engine::catalog::backup::BACKUP_SINCE;
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
+use prost::Message as _;
 
 use super::{Cause, Histories, History, Record};
 use crate::layout::parse_index;
-use crate::objects::Claim;
+use crate::objects::{Claim, Descriptor, RecordCopy};
 use crate::{Bucket, Error};
 
 /// Caches the hub name of each archive, which never changes, so that a load skips other hubs' descriptors.
@@ -158,4 +159,28 @@ impl History {
         }
         Ok(true)
     }
+}
+
+/// Creates or updates a descriptor. An archive keeps its start time, and its hub's name from before a replacement.
+pub async fn describe(bucket: &Bucket, mut descriptor: Descriptor) -> Result<(), Error> {
+    let path = format!("archives/{}", descriptor.archive);
+    let known = match bucket.find::<Descriptor>(&path).await {
+        Err(Error::Corrupt { .. } | Error::ArchiveTier(_)) => None,
+        known => known?,
+    };
+    if let Some(known) = &known {
+        (descriptor.started, descriptor.hub.name) = (known.started, known.hub.name.clone());
+        descriptor.founding.clone_from(&known.founding);
+    } else {
+        let stored = Histories::load_records(bucket, &descriptor.hub.name).await?;
+        descriptor.founding = stored.all.iter().find_map(|it| {
+            let record = it.founding(&descriptor.archive)?.clone();
+            Some(Box::new(RecordCopy { history: it.id.clone(), record }))
+        });
+    }
+    if let Some(subscriptions) = descriptor.hub.limits.as_mut().and_then(|it| it.subscriptions.take()) {
+        let encoded = subscriptions.encode_to_vec().into();
+        descriptor.subscriptions = Some(bucket.store.encrypt_field(&path, encoded).await?);
+    }
+    if known.as_ref() == Some(&descriptor) { Ok(()) } else { bucket.put(&path, &descriptor).await }
 }

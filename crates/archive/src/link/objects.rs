@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 /// What a cluster reports regularly. It serves to measure lag, and never decides ownership.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Heartbeat {
     /// Taken before the indexes were read.
     #[prost(message, required, tag = "1")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// The archive that the indexes refer to.
     #[prost(string, tag = "2")]
     pub archive: String,
@@ -22,10 +21,10 @@ pub struct Heartbeat {
     pub archived: Vec<u64>,
     /// Standby only: it has every write up to this time.
     #[prost(message, optional, tag = "5")]
-    pub through: Option<Moment>,
+    pub through: Option<StoredTimestamp>,
     /// Owner only, by partition: the entries up to `archived` contain every write up to this time.
     #[prost(message, repeated, tag = "6")]
-    pub archived_through: Vec<Moment>,
+    pub archived_through: Vec<StoredTimestamp>,
     /// Standby only: the error code and the reason if it cannot follow the archive.
     #[prost(string, tag = "7")]
     pub problem: String,
@@ -43,7 +42,7 @@ impl Heartbeat {
 
     /// An owner's heartbeat, corrected for a clock that is ahead.
     pub fn earlier_by(&self, ahead: Duration) -> Self {
-        let earlier = |at: &Moment| Timestamp::from(*at).minus(ahead).max(Timestamp::ZERO).into();
+        let earlier = |at: &StoredTimestamp| Timestamp::from(*at).minus(ahead).max(Timestamp::ZERO).into();
         Self {
             at: earlier(&self.at),
             archived_through: self.archived_through.iter().map(earlier).collect(),
@@ -56,7 +55,7 @@ impl Heartbeat {
         let partitions = self.indexes.iter_mut().zip(&self.archived).zip(&mut self.archived_through);
         for (((last, archived), through), required) in partitions.zip(indexes) {
             if required > archived {
-                (*last, *through) = (*required.max(last), Moment::default());
+                (*last, *through) = (*required.max(last), StoredTimestamp::default());
             }
         }
     }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use engine::partition::command::Moment;
 use engine::partition::maintenance::AdoptLineage;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 use super::{Loss, Moved};
 use crate::mutants;
@@ -90,7 +89,7 @@ pub struct Record {
     pub moved: Option<Moved>,
     /// When the link last moved. From then on the owner expects the standby in the new store.
     #[prost(message, optional, tag = "12")]
-    pub moved_at: Option<Moment>,
+    pub moved_at: Option<StoredTimestamp>,
 }
 
 /// An operator's request to move ownership.
@@ -114,14 +113,14 @@ pub struct Request {
     pub barriers: Vec<u64>,
     /// When the owner began to freeze.
     #[prost(message, optional, tag = "6")]
-    pub frozen_at: Option<Moment>,
+    pub frozen_at: Option<StoredTimestamp>,
     /// Why it was aborted; otherwise empty.
     #[prost(string, tag = "7")]
     pub aborted: String,
     /// For a failover, the owner's last sign of activity before the request. The receipt vouches for no later time,
     /// because later entries may come from an older disk that has returned meanwhile.
     #[prost(message, optional, tag = "8")]
-    pub owner_seen: Option<Moment>,
+    pub owner_seen: Option<StoredTimestamp>,
 }
 
 /// The consistent cut that a standby's tables hold.
@@ -132,7 +131,7 @@ pub struct StandbyCut {
     pub indexes: Vec<u64>,
     /// By partition: the table has every write up to this time.
     #[prost(message, repeated, tag = "2")]
-    pub through: Vec<Moment>,
+    pub through: Vec<StoredTimestamp>,
     /// The entry that would turn the tables into a new hub.
     #[prost(message, required, tag = "3")]
     pub adopted: AdoptLineage,
@@ -177,13 +176,13 @@ pub struct Transfer {
     pub cut: StandbyCut,
     /// When ownership moved.
     #[prost(message, required, tag = "8")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// When the old owner began to freeze. Absent in a failover.
     #[prost(message, optional, tag = "9")]
-    pub frozen_at: Option<Moment>,
+    pub frozen_at: Option<StoredTimestamp>,
     /// When the new owner had thawed the hub.
     #[prost(message, optional, tag = "10")]
-    pub resumed_at: Option<Moment>,
+    pub resumed_at: Option<StoredTimestamp>,
     /// Number of lost requests, once it is known.
     #[prost(uint64, optional, tag = "11")]
     pub lost: Option<u64>,
@@ -370,7 +369,7 @@ mod tests {
 
     #[test]
     fn entries_that_arrive_during_a_failover_do_not_extend_its_receipt() {
-        let at = |second| Moment::from(Timestamp::new(second, 0));
+        let at = |second| StoredTimestamp::from(Timestamp::new(second, 0));
         let request = Request { owner_seen: Some(at(5)), ..Request::default() };
         let cut = StandbyCut { through: vec![at(4), at(9)], ..StandbyCut::default() };
         let record = Record::default().start(State::FailingOver, request);

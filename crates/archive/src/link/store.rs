@@ -11,7 +11,7 @@ use bytes::Bytes;
 use engine::catalog::backup::BACKUP_SINCE;
 
 use super::{Heartbeat, Loss, Record, State};
-use crate::timeline::for_partitions;
+use crate::concurrency::for_partitions;
 use crate::writer::newest_segment;
 use crate::{Bucket, Error, mutants};
 
@@ -57,11 +57,15 @@ impl LinkStore {
     /// The error for a store without a record that a cluster has seen. It was not pruned, so it is another store.
     pub fn not_found(&self) -> Error {
         let hub = &self.hub;
-        Error::Unavailable(format!(
+        let why = format!(
             "it lacks the current link record of task hub {hub}, so another store or an older copy is in its place; \
-             check the mount or the endpoint. If the store is lost, run `outlast link delete {hub} --force` on the owner, \
-             or `outlast link failover {hub} --without-store` on the standby if the owner is lost too"
-        ))
+             check the mount or the endpoint"
+        );
+        let remedy = format!(
+            "run `outlast link delete {hub} --force` on the owner, or `outlast link failover {hub} --without-store` on \
+             the standby if the owner is lost too"
+        );
+        Error::WrongStore { why, remedy }
     }
 
     /// The newest record, by a listing.

@@ -6,11 +6,10 @@ use engine::id::LogId;
 use engine::partition::command::Entry;
 use prost::Message;
 
-use super::Meter;
 use crate::download::Download;
 use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
-use crate::{Archive, Error};
+use crate::{Archive, Error, Meter};
 
 /// A cursor over archived entries. It fails rather than skip one.
 #[derive(Debug)]
@@ -71,7 +70,10 @@ impl<'a> Entries<'a> {
             self.fetched.pop_front().ok_or_else(|| Error::Missing(path(self.index)))?;
         let entry = (!data.is_empty()).then(|| Entry::decode(data)).transpose();
         let entry = entry.map_err(|why| Error::corrupt(&path(first), why))?;
-        if entry.as_ref().is_some_and(|entry| entry.cluster_version > engine::catalog::CLUSTER_VERSION) {
+        if entry
+            .as_ref()
+            .is_some_and(|entry| entry.cluster_version > engine::cluster_version::CLUSTER_VERSION)
+        {
             return Err(Error::Newer(path(first)));
         }
         Ok(Some((LogId { term, index: self.index }, entry)))

@@ -13,10 +13,10 @@ mod table;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use engine::catalog::backup::{CutPoint, Founding, Transferred};
+use engine::catalog::backup::{CutPoint, Founding};
 use engine::id::PartitionId;
+use engine::partition::erasure::ErasedIds;
 use engine::partition::maintenance::{self, AdoptLineage, Channel, Operation};
 use engine::partition::view;
 use engine::rows::{Key, row_digest};
@@ -28,34 +28,11 @@ pub use entries::Entries;
 pub use route::Route;
 pub use table::StagedTable;
 
+use crate::concurrency::for_partitions;
 use crate::download::Download;
+use crate::erasure::Erasures;
 use crate::objects::{Manifest, Page};
-use crate::timeline::for_partitions;
-use crate::{Archive, Error, mutants};
-
-/// Progress that another thread can read.
-#[derive(Debug, Default)]
-pub struct Meter {
-    bytes: AtomicU64,
-    total: AtomicU64,
-}
-
-impl Meter {
-    /// Bytes so far, and in all.
-    pub fn read(&self) -> Transferred {
-        Transferred { bytes: self.bytes.load(Ordering::Relaxed), total: self.total.load(Ordering::Relaxed) }
-    }
-
-    /// Adds to the total.
-    pub fn expect(&self, bytes: u64) {
-        self.total.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// Adds to the bytes so far.
-    pub fn advance(&self, bytes: u64) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-    }
-}
+use crate::{Archive, Error, Meter, mutants};
 
 /// The objects that one partition's cut point needs.
 #[derive(Debug)]
@@ -278,9 +255,12 @@ pub async fn found_hub(
     (disk, paths): (&Arc<dyn Disk>, &[PathBuf]),
     meter: &Meter,
     mut adopted: AdoptLineage,
+    erasures: &Erasures,
 ) -> Result<Founding, Error> {
+    let mut erased = Vec::new();
     stage_hub(source, (disk, paths), meter, async |_, table| {
         let meta = table.view(view::meta)?;
+        erased.push(erasures.after(meta.at));
         if meta.epoch.lease.0 >= adopted.lease {
             let step = u64::from(!mutants::active("founding-lease-not-raised"));
             (adopted.lease, adopted.app) = (meta.epoch.lease.0.saturating_add(step), meta.app);
@@ -288,9 +268,28 @@ pub async fn found_hub(
         Ok(())
     })
     .await?;
+    add_descendants((disk, paths), &mut erased)?;
     let digests = paths
         .iter()
-        .map(|path| StagedTable::open(disk, path)?.adopt(Operation::Adopt(adopted.clone()), 0))
+        .zip(erased)
+        .map(|(path, ids)| StagedTable::open(disk, path)?.adopt(Operation::Adopt(adopted.clone()), 0, ids))
         .collect::<Result<_, _>>()?;
     Ok(Founding { adopted, digests })
+}
+
+/// Adds to each table's erased ids the sub-orchestrations that were purged before their ancestor was erased.
+fn add_descendants(
+    (disk, paths): (&Arc<dyn Disk>, &[PathBuf]),
+    erased: &mut [Option<ErasedIds>],
+) -> Result<(), Error> {
+    loop {
+        let mut children = Vec::new();
+        for (path, ids) in paths.iter().zip(&*erased).filter_map(|(path, ids)| Some((path, ids.as_ref()?))) {
+            children.extend(StagedTable::open(disk, path)?.children_of(ids)?);
+        }
+        if children.is_empty() {
+            return Ok(());
+        }
+        erased.iter_mut().flatten().for_each(|ids| *ids = ids.with(&children));
+    }
 }

@@ -15,12 +15,11 @@ use platform::Disk;
 use prost::Message;
 use storage::tables::{Applied, Tables, snapshot};
 
-use super::{Entries, Meter, StagedTable, table};
+use super::{Entries, StagedTable, table};
+use crate::erasure::Erasures;
 use crate::objects::{LogEntry, Manifest};
 use crate::partition_log::PartitionLog;
-use crate::{Archive, Error, mutants};
-
-const PAGE_BYTES: usize = 1 << 20;
+use crate::{Archive, Error, Meter, mutants};
 
 /// Contiguous entries of a sealed replica's log, committed or not.
 #[derive(Clone, PartialEq, Message)]
@@ -98,9 +97,7 @@ pub fn copy_replica(disk: &Arc<dyn Disk>, from: &Path, to: &Path) -> Result<(), 
     }
     let mut rows = snapshot::Rows::of(&Arc::new(Tables::open(Arc::clone(disk), from, table::options())?))?;
     let mut copy = snapshot::SnapshotWriter::begin(Arc::clone(disk), to, table::options())?;
-    while let Some(page) = Some(rows.page(PAGE_BYTES)?).filter(|page| !page.is_empty()) {
-        copy.put(page)?;
-    }
+    copy.put_all(&mut rows)?;
     let Applied { term, index, .. } = rows.applied();
     drop(copy.finish(Applied { term, index, ..Applied::default() }, rows.totals())?);
     snapshot::adopt(&**disk, to)
@@ -138,14 +135,23 @@ pub fn replay_tail(
 }
 
 /// Durably appends the entry that starts the new lineage to a table that [`replay_tail`] has finished.
-pub fn adopt(table: StagedTable, job: &RecoveryJob, part: &PartitionRecovery) -> Result<AdoptedTable, Error> {
+pub fn adopt(
+    mut table: StagedTable,
+    job: &RecoveryJob,
+    part: &PartitionRecovery,
+    erasures: &Erasures,
+) -> Result<AdoptedTable, Error> {
     check_position(&table, part)?;
     let operation = if mutants::active("recovery-keeps-its-lineage") {
         maintenance::Operation::Freeze(job.freeze_reason())
     } else {
         job.adoption(part)
     };
-    Ok(AdoptedTable { partition: part.partition, digest: table.adopt(operation, part.selected.term)? })
+    let erased = erasures.after(table.view(view::meta)?.at);
+    Ok(AdoptedTable {
+        partition: part.partition,
+        digest: table.adopt(operation, part.selected.term, erased)?,
+    })
 }
 
 fn check_position(table: &StagedTable, part: &PartitionRecovery) -> Result<(), Error> {

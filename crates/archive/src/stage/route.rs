@@ -8,8 +8,8 @@ use platform::Disk;
 
 use super::recovery::last_through;
 use super::salvage::{IntactEnd, damage, extent, intact_end, snapshots};
-use super::{Entries, Meter, Source, StagedTable};
-use crate::{Archive, Error};
+use super::{Entries, Source, StagedTable};
+use crate::{Archive, Error, Meter};
 
 /// A snapshot in an earlier archive, and the logs that follow it.
 #[derive(Debug)]

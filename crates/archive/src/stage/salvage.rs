@@ -16,12 +16,12 @@ use engine::time::Timestamp;
 use futures_util::future::{join, try_join};
 use platform::Disk;
 
-use super::{Entries, Meter, Route, Source, StagedTable};
-use crate::chain::read_pages;
+use super::{Entries, Route, Source, StagedTable};
+use crate::concurrency::for_partitions;
+use crate::download::read_pages;
 use crate::objects::Manifest;
 use crate::partition_log::PartitionLog;
-use crate::timeline::for_partitions;
-use crate::{Archive, Error};
+use crate::{Archive, Error, Meter};
 
 /// An index beyond the end of every log.
 pub const LOG_END: u64 = 1 << 61;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use archive::chain::{self, Chain};
 use archive::objects::Segment;
-use archive::stage::{Meter, recovery};
-use archive::{Error, Timeline, damage, frame, writer};
+use archive::stage::recovery;
+use archive::{Error, Meter, Timeline, damage, frame, writer};
 use bytes::Bytes;
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::partition::maintenance::{ArchiveProgress, Barrier, Maintenance, Operation};

@@ -3,7 +3,7 @@
 use archive::objects::Segment;
 use archive::stage::salvage::{committed_end, intact_end, kept_through};
 use archive::{Error, frame};
-use engine::catalog::CLUSTER_VERSION;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::partition::command::{Command, Entry, ReceiveMessages};
 use engine::recovery::Position;
 use prost::Message;
@@ -56,7 +56,7 @@ fn a_truncated_altered_or_moved_object_is_corrupt() {
 }
 
 #[test]
-fn a_newer_format_or_edition_is_not_mistaken_for_damage() {
+fn a_newer_format_or_cluster_version_is_not_mistaken_for_damage() {
     for (offset, version) in [(32, 2), (36, CLUSTER_VERSION + 1)] {
         let raise = |objects: &mut Objects, path: &str| {
             edit(objects, path, |bytes| {

@@ -7,20 +7,21 @@ use std::path::Path;
 use std::time::Duration;
 
 use archive::objects::{CatalogHub, CatalogSnapshot, Claim};
-use archive::{retention, writer};
+use archive::retention;
 use bytes::Bytes;
 use engine::catalog::backup::{
-    BACKUP_SINCE, BackupConfig, CutPoint, Founding, Origin, RestoreJob, RestoreStep, SetBackup, Transferred,
-    UpdateRestore,
+    BACKUP_SINCE, CutPoint, Founding, Origin, RestoreJob, RestoreStep, SetBackup, Transferred, UpdateRestore,
 };
 use engine::catalog::{self, CreateHub, RaiseClusterVersion};
 use engine::id::LogId;
 use engine::partition::command::{AcknowledgeMessages, Command, Entry, RaiseEpoch, ReceiveMessages};
-use engine::partition::maintenance::{AdoptLineage, ArchiveProgress, Barrier, Maintain, Operation};
+use engine::partition::maintenance::{
+    AdoptLineage, ArchiveProgress, BackupConfig, Barrier, Maintain, Operation,
+};
 use engine::rows::WorkingSet;
 use prost::Message;
 
-use crate::support::{MemoryStore, Objects, in_memory, sample, time, wait};
+use crate::support::{MemoryStore, Objects, in_memory, mark_forked, sample, time, wait};
 
 #[expect(clippy::disallowed_methods, reason = "golden files are in the source tree")]
 fn golden(name: &str, current: &Objects) -> Objects {
@@ -84,7 +85,7 @@ fn an_archive_of_format_1_restores() {
     wait(first.archive.record_verification(time(46), Ok(time(45)))).unwrap();
     wait(first.archive.record_verification(time(47), Err("failed".into()))).unwrap();
     wait(retention::pin(&first.archive, "reader", time(48))).unwrap();
-    wait(writer::mark_forked(&first.archive, time(80))).unwrap();
+    mark_forked(&first.archive, time(80));
     prune(&first.archive);
 
     let store = MemoryStore::with(golden("archive.txt", &written.objects()));

@@ -1,6 +1,7 @@
 //! Restore points hold the state of one copy of a cluster, even if no copy notices the other.
 
-use archive::frontier::{Mark, Unconfirmed, gaps};
+use archive::frontier::{Unconfirmed, gaps};
+use archive::objects::Mark;
 use archive::{Error, Timeline, chain};
 
 use crate::support::{Leader, copies, restart, wait};

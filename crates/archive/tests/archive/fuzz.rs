@@ -8,8 +8,8 @@ use std::time::Duration;
 use archive::objects::{Descriptor, Head, Manifest, Page, Segment};
 use archive::{Error, frame, retention};
 use bytes::Bytes;
-use engine::catalog::CLUSTER_VERSION;
-use engine::partition::command::Moment;
+use engine::cluster_version::CLUSTER_VERSION;
+use engine::time::StoredTimestamp;
 use platform::fault::SimEntropy;
 use prost::Message;
 
@@ -27,8 +27,8 @@ impl Mutator {
             [self.below(5)]
     }
 
-    fn time(&self) -> Moment {
-        Moment { seconds: self.number().cast_signed(), nanos: [0, -1, i32::MAX][self.below(3)] }
+    fn time(&self) -> StoredTimestamp {
+        StoredTimestamp { seconds: self.number().cast_signed(), nanos: [0, -1, i32::MAX][self.below(3)] }
     }
 
     fn list<T: Clone>(&self, list: &mut Vec<T>) {

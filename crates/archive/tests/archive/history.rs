@@ -13,14 +13,10 @@ use crate::support::{MemoryStore, Objects, time, wait};
 fn describe(store: &Arc<MemoryStore>, id: &str, lineage: u64, second: i64) {
     let hub = CreateHub { name: "orders".to_owned(), partitions: 1, ..CreateHub::default() };
     let (archive, cluster, started) = (id.to_owned(), id.chars().take(1).collect(), time(second).into());
-    wait(store.bucket().describe(Descriptor {
-        archive,
-        cluster,
-        lineage,
-        hub,
-        started,
-        ..Descriptor::default()
-    }))
+    wait(archive::history::describe(
+        &store.bucket(),
+        Descriptor { archive, cluster, lineage, hub, started, ..Descriptor::default() },
+    ))
     .unwrap();
 }
 
@@ -222,7 +218,7 @@ fn the_catalog_of_a_time_survives_damage_pruning_and_a_recovery() {
 fn an_owner_reads_the_claim_and_the_record_of_a_later_release() {
     let store = released();
     let (mut archive, _) = wait(store.bucket().open("c1")).unwrap();
-    archive.bucket.cluster_version = engine::catalog::CLUSTER_VERSION + 1;
+    archive.bucket.cluster_version = engine::cluster_version::CLUSTER_VERSION + 1;
     wait(archive.supersede(&Claim { by: "later".to_owned(), at: time(50).into() })).unwrap();
     assert!(wait(load(&store, "a1").save(&archive.bucket)).unwrap());
     assert_eq!(load(&store, "a1").claim.unwrap().by, "later");

@@ -3,12 +3,10 @@
 use std::path::Path;
 use std::slice;
 
-use archive::Archive;
-use archive::stage::Meter;
 use archive::stage::salvage::{LOG_END, LogScan, Outcome, is_continuation};
-use engine::catalog::backup::BackupConfig;
+use archive::{Archive, Meter};
 use engine::partition::command::Command;
-use engine::partition::maintenance::{ArchiveProgress, Maintain, Operation};
+use engine::partition::maintenance::{ArchiveProgress, BackupConfig, Maintain, Operation};
 
 use crate::support::{Leader, disk, hub, wait};
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use archive::link::{Heartbeat, StandbyCut};
+use archive::stage::StagedTable;
 use archive::stage::standby::{Standby, TableSet, Upstream};
-use archive::stage::{Meter, StagedTable};
-use archive::{Archive, Error};
-use engine::catalog::CLUSTER_VERSION;
+use archive::{Archive, Error, Meter};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::partition::view;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};

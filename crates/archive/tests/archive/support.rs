@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use archive::frontier::{Frontier, Mark};
-use archive::objects::{Descriptor, Head, LogEntry};
-use archive::stage::{Meter, stage_hub};
-use archive::{Archive, Bucket, Error, ListPage, Listed, Store, Timeline, writer};
+use archive::objects::{Descriptor, Frontier, Head, LogEntry, Mark};
+use archive::stage::stage_hub;
+use archive::{Archive, Bucket, Error, ListPage, Listed, Meter, Store, Timeline, writer};
 use bytes::Bytes;
 use engine::catalog::CreateHub;
 use engine::catalog::backup::BACKUP_SINCE;
@@ -17,7 +16,7 @@ use engine::partition::command::{Command, Entry, RaiseEpoch, ReceiveMessages, St
 use engine::partition::maintenance::{ArchiveProgress, Barrier, Maintain, Operation};
 use engine::partition::view;
 use engine::rows::{Needs, WorkingSet};
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use futures_util::FutureExt;
 use platform::Disk;
 use platform::fault::SimDisk;
@@ -150,7 +149,7 @@ pub(crate) struct Leader {
     rows: WorkingSet,
     pub(crate) pending: Vec<LogEntry>,
     pub(crate) progress: ArchiveProgress,
-    pub(crate) tail: Option<writer::Extent>,
+    pub(crate) tail: Option<archive::objects::Extent>,
     /// Shared by the leaders of one copy of the cluster. `None` writes the objects of release 0.1.0.
     frontier: Option<Arc<Mutex<Frontier>>>,
     /// The state digest by log index.
@@ -274,8 +273,9 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
         founding: None,
         fences: Vec::new(),
         interval_ms: 0,
+        subscriptions: None,
     };
-    wait(store.bucket().describe(descriptor)).unwrap();
+    wait(archive::history::describe(&store.bucket(), descriptor)).unwrap();
     let leaders = std::array::from_fn(|partition| {
         let (archive, partition) =
             (wait(store.bucket().open("a")).unwrap().0, u32::try_from(partition).unwrap());
@@ -323,4 +323,10 @@ pub(crate) fn copies() -> (Arc<MemoryStore>, [Leader; 2], [Leader; 2]) {
     restart(&mut original, 11);
     restart(&mut clone, 12);
     (store, original, clone)
+}
+
+/// Writes the marker with which cluster versions 5 and 6 record that two clusters may have written since `at`.
+pub(crate) fn mark_forked(archive: &Archive, at: Timestamp) {
+    let path = format!("data/{}/forks/{}-{}", archive.id, at.seconds(), at.nanos());
+    wait(archive.bucket.put(&path, &StoredTimestamp::from(at))).unwrap();
 }

@@ -4,7 +4,7 @@ use archive::fork::FoundSegment;
 use archive::objects::Claim;
 use archive::{Error, writer};
 
-use crate::support::{MemoryStore, Objects, hub, sample, segment_path, time, wait};
+use crate::support::{MemoryStore, Objects, hub, mark_forked, sample, segment_path, time, wait};
 
 #[test]
 fn the_probe_refuses_a_store_without_create_only_puts_and_cleans_up() {
@@ -52,7 +52,7 @@ fn restore_points_end_before_the_earliest_fork() {
     let (store, [leader, _]) = sample();
     assert_eq!(wait(writer::is_forked(&leader.archive)), Ok(false));
     for second in [30, 45] {
-        wait(writer::mark_forked(&leader.archive, time(second))).unwrap();
+        mark_forked(&leader.archive, time(second));
     }
     assert_eq!(wait(writer::is_forked(&leader.archive)), Ok(true));
     assert_eq!(store.ranges().unwrap(), [(10, 29)]);

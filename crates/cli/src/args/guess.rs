@@ -12,7 +12,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use super::help::GROUPS;
 use super::scan::{Scan, join};
 
-const READ_ONLY: &str = "count dead-letters diff dump explain get history list logs peek purges receipt resolve \
+const READ_ONLY: &str = "backlog count dead-letters diff dump explain get history list logs peek purges receipt resolve \
     restores show signals status subscriptions verify wait";
 /// Changes that run under any of these names.
 const EQUIVALENT: [&str; 2] = ["pause suspend", "unpause unsuspend resume"];

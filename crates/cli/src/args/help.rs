@@ -1,8 +1,8 @@
-//! Adds command groups and examples to the help that clap derives.
+//! Adds command groups, examples and notes on repeatable flags to the help that clap derives.
 //!
 //! clap has no headings for subcommands, so the top-level list is part of the help template.
 
-use clap::{Command, CommandFactory as _};
+use clap::{Arg, ArgAction, Command, CommandFactory as _};
 
 use super::Cli;
 
@@ -36,10 +36,12 @@ const EXAMPLES: &[&str] = &[
     "outlast instance history greet-1",
     r#"outlast instance raise greet-1 approval --data '{"approved": true}'"#,
     "outlast instance wait greet-1 --timeout 5m",
+    "outlast instance check-code --listen 127.0.0.1:4011 --name greet",
     "outlast instance terminate greet-1 --yes",
     "outlast instance restore greet-1 --dry-run",
     "outlast entity list --name counter --values",
     "outlast entity signal @counter@visits add --data 1",
+    "outlast entity call @counter@visits add --data 1 --idempotency-key visit-7",
     "outlast dictionary put stock bolts 40",
     "outlast dictionary get stock bolts",
     "outlast dictionary list stock --prefix b",
@@ -124,7 +126,7 @@ const EXAMPLES: &[&str] = &[
 
 /// The full command tree, as the user sees it.
 pub(crate) fn command() -> Command {
-    let root = Cli::command().mut_subcommands(|command| with_examples(command, "outlast"));
+    let root = Cli::command().mut_subcommands(|command| annotate(command, "outlast"));
     let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
@@ -145,14 +147,25 @@ pub(super) fn examples(path: &str) -> Vec<&'static str> {
     EXAMPLES.iter().copied().filter(|example| *example == path || example.starts_with(&prefix)).collect()
 }
 
-fn with_examples(command: Command, parent: &str) -> Command {
+fn annotate(command: Command, parent: &str) -> Command {
     let path = format!("{parent} {}", command.get_name());
-    let command = command.mut_subcommands(|child| with_examples(child, &path));
+    let command = command.mut_args(note_repetition).mut_subcommands(|child| annotate(child, &path));
     let (examples, header) = (examples(&path), *command.get_styles().get_header());
     if examples.is_empty() {
         return command;
     }
     command.after_help(format!("{header}Examples:{header:#}\n  {}", examples.join("\n  ")))
+}
+
+/// Says that a flag can be repeated. Its description may be shared with a JSON list, for which that makes no sense.
+fn note_repetition(flag: Arg) -> Arg {
+    match flag.get_help() {
+        Some(help) if !flag.is_positional() && matches!(flag.get_action(), ArgAction::Append) => {
+            let help = format!("{help}. Repeatable");
+            flag.help(help)
+        }
+        _ => flag,
+    }
 }
 
 #[cfg(test)]
@@ -187,36 +200,5 @@ mod tests {
         let help = command().try_get_matches_from(words("outlast hub create -h")).unwrap_err().to_string();
         let parts = ["--partitions", "--invalid-domain", "Global options:", "--server", "Examples:"];
         assert!(parts.map(|part| help.find(part).expect(part)).is_sorted(), "{help}");
-    }
-
-    #[test]
-    fn earlier_names_are_aliases_of_the_current_ones() {
-        let parsed = |line| format!("{:?}", Cli::try_parse_from(words(&format!("outlast {line}"))).unwrap());
-        for (earlier, current) in [
-            ("cluster new-authority f", "cluster create-ca f"),
-            ("cluster take-authority f", "cluster install-ca f"),
-            ("cluster token --valid 1h", "cluster token --ttl 1h"),
-            ("credential create a --role viewer --valid 1h", "credential create a --role viewer --ttl 1h"),
-            ("doctor --end-doubt --yes", "doctor --force-end-recovery --yes"),
-            ("approval give 1", "approval approve 1"),
-            ("audit verify --through 1:a", "audit verify --checkpoint 1:a"),
-            ("events dead s", "events dead-letters s"),
-            ("lease give-up h", "lease abort h"),
-            ("lease silence h 5s", "lease failover-timeout h 5s"),
-            ("lease failure-timeout h 5s", "lease failover-timeout h 5s"),
-            ("partition rebuild h 0 --on n", "partition rebuild h 0 --node n"),
-            ("entity list --modified-from now", "entity list --updated-from now"),
-            ("instance start a --orchestration-version 1", "instance start a --version 1"),
-            ("lease fail-back h --after 1 --ask u", "lease failback h --after 1 --probe-url u"),
-            ("lease fail-back h --after 1 --approved", "lease failback h --after 1 --require-approval"),
-            ("lease release h --within 60", "lease release h --timeout 1m"),
-            ("node decommission n --within 60", "node decommission n --timeout 1m"),
-            ("node queued send 1", "node queued resend 1"),
-            ("partition resolve h --not-at n", "partition resolve h --stale-leader n"),
-            ("singleton hold s --by a", "singleton acquire s --holder a"),
-            ("singleton release s --by a", "singleton release s --holder a"),
-        ] {
-            assert_eq!(parsed(earlier), parsed(current));
-        }
     }
 }

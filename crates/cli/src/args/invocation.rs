@@ -82,7 +82,9 @@ impl Invocation {
         if spellings.is_empty() {
             return Ok(self.cli);
         }
-        Ok(Self::parse(&mut hub::respell(help::command(), spellings), self.words, None)?.cli)
+        let mut cli = Self::parse(&mut hub::respell(help::command(), spellings), self.words, None)?.cli;
+        cli.global.credentials = self.cli.global.credentials;
+        Ok(cli)
     }
 }
 

@@ -1,55 +1,6 @@
-//! Keyword arguments, in any case and with `-` or `_`.
+//! Lets keyword arguments have any letter case. Their parsers are in `api::args`.
 
-use std::ffi::OsStr;
-use std::str::FromStr;
-
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{Arg, Command, ValueEnum};
-
-#[derive(Clone)]
-struct KeywordParser<T> {
-    values: Vec<PossibleValue>,
-    parse: fn(&str) -> Option<T>,
-}
-
-impl<T: Clone + Send + Sync + 'static> TypedValueParser for KeywordParser<T> {
-    type Value = T;
-
-    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<T, clap::Error> {
-        value.to_str().and_then(self.parse).ok_or_else(|| {
-            // clap's own error lists the values and suggests the nearest.
-            let error = PossibleValuesParser::new(self.values.clone()).parse_ref(command, arg, value).err();
-            error.unwrap_or_else(|| clap::Error::new(clap::error::ErrorKind::InvalidValue))
-        })
-    }
-
-    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        Some(Box::new(self.values.iter().cloned()))
-    }
-}
-
-/// Parses an API enum. The help lists `names`.
-pub(crate) fn choice<T>(names: &'static [&'static str]) -> impl TypedValueParser<Value = T>
-where
-    T: FromStr + Clone + Send + Sync + 'static,
-{
-    KeywordParser::<T> {
-        values: names.iter().copied().map(PossibleValue::new).collect(),
-        parse: |text| text.to_ascii_lowercase().replace('-', "_").parse().ok(),
-    }
-}
-
-/// Parses a [`ValueEnum`] that has names of several words. For other enums, [`ignore_case`] is enough.
-pub(crate) fn variant<T: ValueEnum + Send + Sync + 'static>() -> impl TypedValueParser<Value = T> {
-    KeywordParser::<T> {
-        values: T::value_variants().iter().filter_map(T::to_possible_value).collect(),
-        parse: |text| {
-            let is_named =
-                |it: PossibleValue| it.get_name_and_aliases().any(|name| api::is_keyword(text, name));
-            T::value_variants().iter().find(|it| it.to_possible_value().is_some_and(is_named)).cloned()
-        },
-    }
-}
+use clap::Command;
 
 /// Makes the possible values of all arguments case-insensitive.
 pub(super) fn ignore_case(command: Command) -> Command {
@@ -60,6 +11,8 @@ pub(super) fn ignore_case(command: Command) -> Command {
 
 #[cfg(test)]
 mod tests {
+    use clap::Arg;
+
     use super::*;
 
     /// The arguments of `command` and its subcommands that reject another spelling of a valid value.

@@ -1,15 +1,15 @@
 //! The command tree and the global options.
 //!
-//! Each command's own arguments are defined with the command. `help` adds grouping and examples.
+//! A command's arguments are those of its operation in the `api` crate, and any that it adds itself. `help` adds grouping and examples.
 
 #[cfg(test)]
 mod documented;
-pub(crate) mod duration;
 mod guess;
 pub(crate) mod help;
 mod hub;
 mod invocation;
 mod keyword;
+mod operation;
 #[cfg(test)]
 mod reference;
 mod scan;
@@ -24,7 +24,7 @@ use std::sync::LazyLock;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub(crate) use self::invocation::Invocation;
-pub(crate) use self::keyword::{choice, variant};
+pub(crate) use self::operation::{Confirmed, MaybeLocal, Op};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
@@ -38,7 +38,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     format!(
         "{} (cluster version {})",
         env!("CARGO_PKG_VERSION"),
-        runtime::transport::edition::CLUSTER_VERSION
+        runtime::transport::cluster_version::CLUSTER_VERSION
     )
 });
 
@@ -65,6 +65,8 @@ pub struct Global {
     /// File that contains the bearer token [default: the token in OUTLAST_TOKEN]
     #[arg(long, global = true, env = "OUTLAST_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+    #[arg(skip)]
+    pub(crate) credentials: crate::client::Credentials,
     /// Task hub, in any letter case. It also stands for a HUB argument
     #[arg(long, global = true, env = "OUTLAST_HUB", value_name = "HUB", default_value = "default")]
     pub(crate) hub: String,
@@ -94,6 +96,11 @@ impl Global {
         !self.is_hub_typed || hub == Some(self.hub.as_str())
     }
 
+    /// Whether the output is for people.
+    pub(crate) fn is_table(&self) -> bool {
+        matches!(self.output, Form::Table | Form::Wide)
+    }
+
     /// Prints a line on standard error, unless `--quiet` is set.
     pub(crate) fn hint(&self, text: &str) {
         if !self.quiet {
@@ -113,6 +120,8 @@ pub(crate) enum Form {
     Json,
     /// One JSON object per line
     Jsonl,
+    /// All columns with whole values, for a spreadsheet
+    Csv,
     /// One name or id per line
     Ids,
 }
@@ -140,7 +149,7 @@ pub(crate) enum Command {
     /// Start, inspect and control orchestration instances
     #[command(subcommand)]
     Instance(instance::Instance),
-    /// Inspect, signal and delete entities
+    /// Inspect, signal, call and delete entities
     #[command(subcommand)]
     Entity(entity::Entity),
     /// Read and write reliable dictionaries
@@ -149,7 +158,7 @@ pub(crate) enum Command {
     /// Add, inspect and remove the items of reliable queues
     #[command(subcommand)]
     Queue(queue::Queue),
-    /// Inspect lifecycle events, webhook subscriptions and dead letters
+    /// Subscribe webhooks, and inspect lifecycle events and dead letters
     #[command(subcommand)]
     Events(events::Events),
     /// Start orchestrations on a schedule

@@ -15,7 +15,7 @@ const INTRODUCTION: &str = "# CLI reference
 Every command and option of `outlast`. For a walkthrough, output formats and exit codes, see \
 [Using the command line](../guides/command-line.md).
 
-A `DURATION` is a whole number with a unit: `500ms`, `30s`, `5m`, `2h` or `7d`.
+A `DURATION` is a number with a unit, such as `500ms`, `30s`, `5m`, `2h` or `7d`. See [values](values.md) for other forms.
 
 | Task | Commands |
 |---|---|
@@ -71,10 +71,10 @@ fn row(argument: &Arg) -> String {
         let values = argument.get_possible_values();
         let values: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
         parts.extend((!values.is_empty()).then(|| format!("Values: `{}`", values.join("`, `"))));
-        parts.extend(argument.get_default_values().iter().map(|it| format!("Default: `{}`", it.display())));
+        let defaults = argument.get_default_values().iter().filter(|_| !argument.is_hide_default_value_set());
+        parts.extend(defaults.map(|it| format!("Default: `{}`", it.display())));
     }
     parts.extend(argument.get_env().map(|name| format!("Environment: `{}`", name.display())));
-    parts.extend(argument.get_all_aliases().into_iter().flatten().map(|alias| format!("Alias: `--{alias}`")));
     let short = argument.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
     format!("| {short}`{argument}` | {}. |\n", parts.join(". ").replace('|', "\\|"))
 }

@@ -46,11 +46,25 @@ fn commands_and_flags_do_not_contradict_each_other() {
 #[test]
 fn failback_per_day_must_be_at_least_one() {
     let root = &mut help::command();
-    parse(root, "lease fail-back orders --after 60 --per-day 1");
+    parse(root, "lease failback orders --after 60 --per-day 1");
     assert_eq!(
-        error(root, "lease fail-back orders --after 60 --per-day 0").kind(),
+        error(root, "lease failback orders --after 60 --per-day 0").kind(),
         ErrorKind::ValueValidation
     );
+}
+
+#[test]
+fn a_missing_choice_names_both_alternatives() {
+    let root = &mut help::command();
+    for (line, choice) in [
+        ("node capacity n1 --reserve 3", "<--replicas <COUNT>|--unlimited>"),
+        ("lease failback orders", "<--after <DURATION>|--never>"),
+    ] {
+        let message = error(root, line).to_string();
+        assert!(message.contains(choice), "{message}");
+    }
+    parse(root, "lease failback orders --never");
+    assert_eq!(error(root, "lease failback orders --never --after 1m").kind(), ErrorKind::ArgumentConflict);
 }
 
 #[test]
@@ -148,7 +162,7 @@ fn errors_lead_to_the_right_command_and_to_no_worse_one() {
         ("hub rename a", "--help", "remove"),
         ("hub restore a --replicas 3", "--replicas", "--replace"),
         ("node drain a --for 1h", "--for", "--force"),
-        ("entity delete a --dry-run", "--explain", "as a value"),
+        ("entity stop a --dry-run", "--explain", "as a value"),
         ("hub create a --partition 1", "--partitions", "as a value"),
         ("fault start node-loss", "possible values", "similar"),
         ("instance purge --dry-run", "a filter such as", "--yes"),

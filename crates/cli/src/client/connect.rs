@@ -1,4 +1,4 @@
-//! TLS and authentication for connections to a server.
+//! URLs, trusted CAs and authentication for requests to a server.
 //!
 //! A token is never taken from a command-line argument, which every user of the machine could read.
 
@@ -8,13 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use http::HeaderValue;
-use http_body_util::Full;
-use hyper::body::Bytes;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use rustls::{ClientConfig, RootCertStore};
+use runtime::http_client;
+use rustls::RootCertStore;
 
 use crate::args::Global;
 use crate::endpoints;
@@ -23,37 +18,25 @@ use crate::failed::Failed;
 /// How long the first frame of HTTP/2 may take.
 const FIRST_FRAME_MAX: Duration = Duration::from_secs(1);
 
-/// How long a server may take to accept a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
-
-pub(super) type Http = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
-/// Builds an HTTP client that trusts these CAs.
-pub(super) fn http(authorities: RootCertStore) -> Http {
-    let config = ClientConfig::builder_with_provider(runtime::crypto::provider())
-        .with_safe_default_protocol_versions()
-        .expect("the provider has all that TLS needs")
-        .with_root_certificates(authorities)
-        .with_no_client_auth();
-    let mut connector = HttpConnector::new();
-    connector.set_connect_timeout(Some(CONNECT_MAX));
-    connector.set_nodelay(true);
-    connector.enforce_http(false);
-    let builder = HttpsConnectorBuilder::new().with_tls_config(config).https_or_http().enable_http1();
-    Client::builder(TokioExecutor::new()).build(builder.wrap_connector(connector))
+/// The path and query of a request. URL parsers remove the segments `.` and `..`, which would change its meaning, so
+/// such a name goes into the query, with `-` in its place.
+pub(super) fn target(request: &api::Request<()>) -> String {
+    let mut segments = Vec::from_iter(request.path.split('/'));
+    let Some(last) = segments.iter().rposition(|it| matches!(*it, "." | "..")) else {
+        return request.target();
+    };
+    let names = segments[..=last].iter_mut().filter(|it| matches!(**it, "." | ".." | "-"));
+    let mut query = Vec::from_iter(names.map(|name| format!("id={}", std::mem::replace(name, "-"))));
+    query.extend((!request.query.is_empty()).then(|| request.query.clone()));
+    format!("{}?{}", segments.join("/"), query.join("&"))
 }
 
 /// The CAs to trust: those in `--ca`, or else the system's.
 pub(super) fn trusted_roots(global: &Global, server: &str) -> Result<RootCertStore, Failed> {
-    if let Some(path) = &global.ca {
-        return read_roots(path);
+    match &global.ca {
+        Some(path) => read_roots(path),
+        None => Ok(http_client::authorities(server.starts_with("https://"))),
     }
-    let mut roots = RootCertStore::empty();
-    if server.starts_with("https://") {
-        // The system store may hold certificates that cannot be parsed.
-        let _counts = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
-    Ok(roots)
 }
 
 /// Reads CA certificates from a PEM file.

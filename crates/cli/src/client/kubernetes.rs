@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full};
+use http::{Method, StatusCode, header};
+use reqwest::{RequestBuilder, Url};
+use runtime::http_client;
+use runtime::observe::log::with_causes;
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, connect};
@@ -20,9 +22,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn create_marker(url: &str, note: &str, global: &Global) -> Result<bool, Failed> {
     let name = url.rsplit('/').next();
     let body = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name }, "data": { "note": note } });
-    let request = Request::patch(format!("{url}?fieldManager=outlast&force=true"))
+    let request = authorized(Method::PATCH, &format!("{url}?fieldManager=outlast&force=true"), global)?
         .header(header::CONTENT_TYPE, "application/apply-patch+yaml");
-    let outcome = match send(request, body.to_string(), TIMEOUT, global).await? {
+    let outcome = match send(request.body(body.to_string()).timeout(TIMEOUT)).await {
         Ok((status, _)) if status.is_success() => Ok(status == StatusCode::CREATED),
         Ok((status, problem)) => Err(describe(status, &problem)),
         Err(why) => Err(why),
@@ -64,7 +66,8 @@ pub(crate) async fn shutdown_reason(
 
 /// `None` if the object does not exist.
 async fn get(url: &str, global: &Global) -> Result<Option<Value>, Failed> {
-    let why = match Box::pin(send(Request::get(url), String::new(), READ_TIMEOUT, global)).await? {
+    let request = authorized(Method::GET, url, global)?;
+    let why = match Box::pin(send(request.timeout(READ_TIMEOUT))).await {
         Ok((StatusCode::OK, object)) => return Ok(Some(object)),
         Ok((StatusCode::NOT_FOUND, _)) => return Ok(None),
         Ok((status, problem)) => describe(status, &problem),
@@ -77,27 +80,18 @@ fn describe(status: StatusCode, problem: &Value) -> String {
     format!("{status} {}", problem["message"].as_str().unwrap_or_default())
 }
 
-/// The outer error is in the arguments, and the inner one in the network.
-async fn send(
-    mut request: http::request::Builder,
-    body: String,
-    timeout: Duration,
-    global: &Global,
-) -> Result<Result<(StatusCode, Value), String>, Failed> {
-    let invalid = || Failed::usage("the address of the Kubernetes object is not a URL");
-    let url = request.uri_ref().ok_or_else(invalid)?.to_string();
-    if let Some(token) = connect::authorization(global, &url)? {
-        request = request.header(header::AUTHORIZATION, token);
-    }
-    let request = request.body(Full::from(body)).map_err(|_| invalid())?;
-    let client = connect::http(connect::trusted_roots(global, &url)?);
-    let exchange = async {
-        let response = client.request(request).await.map_err(|error| {
-            std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
-        })?;
-        let status = response.status();
-        let body = response.into_body().collect().await.map_err(|error| error.to_string())?.to_bytes();
-        Ok((status, serde_json::from_slice::<Value>(&body).unwrap_or_default()))
-    };
-    Ok(tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err("no response".to_owned())))
+/// A request with the CA and the token of the global options.
+fn authorized(method: Method, url: &str, global: &Global) -> Result<RequestBuilder, Failed> {
+    let parsed =
+        Url::parse(url).map_err(|_| Failed::usage("the address of the Kubernetes object is not a URL"))?;
+    let token = connect::authorization(global, url)?.map(|token| (header::AUTHORIZATION, token));
+    let client = http_client::new(connect::trusted_roots(global, url)?);
+    Ok(client.request(method, parsed).headers(token.into_iter().collect()))
+}
+
+async fn send(request: RequestBuilder) -> Result<(StatusCode, Value), String> {
+    let failed = |error: reqwest::Error| with_causes(&error.without_url());
+    let response = request.send().await.map_err(failed)?;
+    let status = response.status();
+    Ok((status, serde_json::from_slice(&response.bytes().await.map_err(failed)?).unwrap_or_default()))
 }

@@ -8,16 +8,16 @@ mod interrupt;
 pub(crate) mod kubernetes;
 
 use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::{HeaderValue, Method, Request, StatusCode, header};
-use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
+use runtime::http_client;
 use runtime::observe::codes;
 use rustls::RootCertStore;
 use serde_json::Value;
 
-use self::connect::Http;
 use self::exit::exit_of;
 pub(crate) use self::interrupt::{after_changes, interrupted};
 use crate::args::Global;
@@ -32,14 +32,18 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     server: String,
-    http: Http,
+    http: reqwest::Client,
     authorization: Option<HeaderValue>,
     /// An unusable CA file or token, which the first request reports.
     setup_error: Option<Failed>,
     trace: Trace,
-    is_dry_run: bool,
-    timeout: Duration,
 }
+
+/// The trusted CAs and the token of a command. They are read once, because their files may be pipes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Credentials(Arc<OnceLock<(Result<RootCertStore, Failed>, Token)>>);
+
+type Token = Result<Option<HeaderValue>, Failed>;
 
 /// What is printed about each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,8 +59,8 @@ impl Client {
     /// A client for the server that the global options select.
     pub(crate) fn of(global: &Global) -> Self {
         let server = endpoints::server(global);
-        let (roots, token) =
-            (connect::trusted_roots(global, &server), connect::authorization(global, &server));
+        let read = || (connect::trusted_roots(global, &server), connect::authorization(global, &server));
+        let (roots, token) = global.credentials.0.get_or_init(read).clone();
         let trace = match (global.explain, global.verbose) {
             (true, _) => Trace::Explain,
             (false, 0) => Trace::Off,
@@ -67,16 +71,8 @@ impl Client {
 
     /// A client without credentials.
     pub(crate) fn at(server: String) -> Self {
-        let http = connect::http(RootCertStore::empty());
-        Self {
-            server,
-            http,
-            authorization: None,
-            setup_error: None,
-            trace: Trace::Off,
-            is_dry_run: false,
-            timeout: TIMEOUT,
-        }
+        let http = http_client::new(RootCertStore::empty());
+        Self { server, http, authorization: None, setup_error: None, trace: Trace::Off }
     }
 
     /// Trusts the CA in this file and authenticates with this token.
@@ -84,13 +80,9 @@ impl Client {
         self.secured(connect::read_roots(ca), connect::bearer(token).map(Some))
     }
 
-    fn secured(
-        self,
-        roots: Result<RootCertStore, Failed>,
-        token: Result<Option<HeaderValue>, Failed>,
-    ) -> Self {
+    fn secured(self, roots: Result<RootCertStore, Failed>, token: Token) -> Self {
         match (roots, token) {
-            (Ok(roots), Ok(authorization)) => Self { http: connect::http(roots), authorization, ..self },
+            (Ok(roots), Ok(authorization)) => Self { http: http_client::new(roots), authorization, ..self },
             (Err(failed), _) | (_, Err(failed)) => Self { setup_error: Some(failed), ..self },
         }
     }
@@ -98,20 +90,6 @@ impl Client {
     /// The bearer token, for connections of the SDK.
     pub(crate) fn token(&self) -> Option<&str> {
         self.authorization.as_ref()?.to_str().ok()?.strip_prefix("Bearer ")
-    }
-
-    /// For requests that themselves ask for a dry run: a lost response then means that nothing changed.
-    pub(crate) fn dry_if(&self, is_dry_run: bool) -> Self {
-        Self { is_dry_run, ..self.clone() }
-    }
-
-    pub(crate) fn is_dry_run(&self) -> bool {
-        self.is_dry_run
-    }
-
-    /// For requests that the server may hold for up to `wait`.
-    pub(crate) fn waiting(&self, wait: Duration) -> Self {
-        Self { timeout: TIMEOUT.saturating_add(wait), ..self.clone() }
     }
 
     pub(crate) async fn send<T>(&self, request: api::Request<T>) -> Result<Document<T>, Failed> {
@@ -133,8 +111,9 @@ impl Client {
             request.body.iter().for_each(|body| note(body));
             return Err(Failed::explained());
         }
-        let request = if is_write { request.idempotency_key(idempotency_key()) } else { request };
-        self.exchange(self.encode(&request)?, is_write && !self.is_dry_run).await
+        let needs_key = is_write && request.headers.iter().all(|(name, _)| *name != "idempotency-key");
+        let request = if needs_key { request.idempotency_key(idempotency_key()) } else { request };
+        self.exchange(self.encode(&request)?, is_write && !request.is_dry_run, request.wait).await
     }
 
     /// The body at `path`, whatever its format.
@@ -144,9 +123,9 @@ impl Client {
         self.send_untyped(request).await
     }
 
-    fn encode(&self, request: &api::Request<()>) -> Result<Request<Full<Bytes>>, Failed> {
+    fn encode(&self, request: &api::Request<()>) -> Result<reqwest::Request, Failed> {
         let mut builder =
-            Request::builder().method(&request.method).uri(self.server.clone() + &request.target());
+            Request::builder().method(&request.method).uri(self.server.clone() + &connect::target(request));
         for (name, value) in &request.headers {
             builder = builder.header(*name, value);
         }
@@ -156,25 +135,33 @@ impl Client {
         if request.body.is_some() {
             builder = builder.header(header::CONTENT_TYPE, "application/json");
         }
-        builder
-            .body(Full::from(request.body.clone().unwrap_or_default()))
-            .map_err(|_| Failed::usage(format!("{:?} is not a valid server address", self.server)))
+        let built = builder.body(request.body.clone().unwrap_or_default()).ok();
+        built
+            .and_then(|it| reqwest::Request::try_from(it).ok())
+            .filter(|it| matches!(it.url().scheme(), "http" | "https"))
+            .ok_or_else(|| Failed::usage(format!("{:?} is not a valid server address", self.server)))
     }
 
     /// Returns the body of a 2xx response.
-    async fn exchange(&self, request: Request<Full<Bytes>>, changes: bool) -> Result<Bytes, Failed> {
+    async fn exchange(
+        &self,
+        request: reqwest::Request,
+        changes: bool,
+        wait: Duration,
+    ) -> Result<Bytes, Failed> {
         if changes {
             interrupt::sent();
         }
-        let path = request.uri().path().to_owned();
+        let path = request.url().path().to_owned();
         let exchange = async {
             let response =
-                self.http.request(request).await.map_err(|error| self.unreachable(&error, changes))?;
+                self.http.execute(request).await.map_err(|error| self.unreachable(&error, changes))?;
             let status = response.status();
-            Ok((status, response.into_body().collect().await.map_err(|_| self.lost(changes))?.to_bytes()))
+            Ok((status, response.bytes().await.map_err(|_| self.lost(changes))?))
         };
-        let (status, body) =
-            tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
+        let (status, body) = tokio::time::timeout(TIMEOUT + wait, exchange)
+            .await
+            .unwrap_or_else(|_| Err(self.lost(changes)))?;
         if !status.is_success() {
             return Err(self.problem(status, &body, changes).with_hub_of(&path));
         }
@@ -184,7 +171,7 @@ impl Client {
         Ok(body)
     }
 
-    fn unreachable(&self, error: &hyper_util::client::legacy::Error, changes: bool) -> Failed {
+    fn unreachable(&self, error: &reqwest::Error, changes: bool) -> Failed {
         let causes = || std::iter::successors(std::error::Error::source(error), |cause| cause.source());
         let is_protocol_error =
             causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
@@ -194,7 +181,8 @@ impl Client {
         if !error.is_connect() {
             return self.lost(changes);
         }
-        let why = causes().map(|cause| format!(": {cause}")).collect::<String>();
+        // The first cause only says that connecting failed.
+        let why = causes().skip(1).map(|cause| format!(": {cause}")).collect::<String>();
         // The rustls error is wrapped in a way that leaves only its message.
         if why.contains("invalid peer certificate") {
             let happened = format!("the certificate of {} is not trusted{why}", self.server);
@@ -215,7 +203,12 @@ impl Client {
             }
         }
         Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, format!("cannot connect to {}{why}", self.server))
-            .next("start a server with `outlast dev`, or select another with --server URL")
+            .next(if self.server == endpoints::SERVER_DEFAULT && !Path::new(endpoints::CONFIG_PACKAGED).exists() {
+                "select a server with --server URL, or start one with `outlast dev`. If a cluster is down, run `outlast \
+                 recovery status --config FILE` on one of its nodes"
+            } else {
+                "check the address. If the cluster is down, run `outlast recovery status --config FILE` on one of its nodes"
+            })
     }
 
     /// The request may have arrived, but no response did.
@@ -248,9 +241,34 @@ impl Client {
     }
 }
 
+/// For a request that a command makes in passing, which is not worth waiting for a slow store.
+pub(crate) fn without_wait<T>(mut request: api::Request<T>) -> api::Request<T> {
+    request.wait = Duration::ZERO;
+    request
+}
+
 fn decode<T>(decoder: api::Decoder<T>, body: &[u8]) -> serde_json::Result<Document<T>> {
     let json = if body.is_empty() { Value::Null } else { tolerant::parse(body)? };
     Ok(Document { value: decoder(body)?, json })
+}
+
+/// The option of a command that a script may repeat.
+#[derive(Debug, clap::Args)]
+pub(crate) struct IdempotencyKey {
+    /// Repeating the command with the same key gets the same answer, and does nothing twice [default: a random key]
+    #[arg(long, value_name = "KEY", value_parser = parse_key)]
+    idempotency_key: Option<String>,
+}
+
+impl IdempotencyKey {
+    pub(crate) fn or_random(&self) -> String {
+        self.idempotency_key.clone().unwrap_or_else(idempotency_key)
+    }
+}
+
+fn parse_key(text: &str) -> Result<String, &'static str> {
+    let is_valid = (1..=128).contains(&text.len()) && text.bytes().all(|it| matches!(it, b' '..=b'~'));
+    is_valid.then(|| text.to_owned()).ok_or("use 1 to 128 printable ASCII characters")
 }
 
 /// 128 random bits, taken from the standard library's hash seeds.
@@ -303,9 +321,10 @@ mod tests {
     #[test]
     fn any_id_fits_into_a_url() {
         let client = Client::at("http://h".to_owned());
-        let url = |id| client.encode(&api::show_instance("h", id).split().0).unwrap().uri().to_string();
+        let url = |id| client.encode(&api::show_instance("h", id).split().0).unwrap().url().to_string();
         assert_eq!(url("a/b ü?"), "http://h/api/v1/hubs/h/instances/a%2Fb%20%C3%BC%3F");
-        assert_eq!(url(".."), "http://h/api/v1/hubs/h/instances/..");
+        assert_eq!(url(".."), "http://h/api/v1/hubs/h/instances/-?id=..");
+        assert_eq!(url("-"), "http://h/api/v1/hubs/h/instances/-");
     }
 
     #[test]

@@ -37,7 +37,7 @@ const COLUMNS: &[Column<api::PlannedChange>] = &[
 impl Apply {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { file, plan, no_wait } = self;
-        let client = Client::of(global).dry_if(plan.is_none());
+        let client = Client::of(global);
         let request = api::ApplyRequest { specification: super::cluster_file::read(&file)?, plan };
         let mut planned = client.send(api::apply_specification(&request)).await?;
         let plan = cell::plain(&planned.plan);

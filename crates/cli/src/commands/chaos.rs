@@ -5,18 +5,17 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 
+use api::args::duration::{self, DAY, HOUR, SECOND};
 use api::{FaultKind, NewFault};
 use clap::{Args, Subcommand};
 use runtime::observe::codes;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::backup::is_table;
-use super::consent::Consent;
 use crate::args::Global;
-use crate::args::duration::{self, DAY, HOUR, SECOND};
 use crate::drill::report::seconds;
 use crate::drill::{Cluster, refused};
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, cell};
 
@@ -138,25 +137,55 @@ async fn candidates(cluster: &Cluster, global: &Global) -> Result<Vec<Vec<NewFau
 
 impl Chaos {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let (Self::Run(run), cluster) = (self, Cluster::of(global));
+        let Self::Run(run) = self;
         let seed = run.seed.unwrap_or_else(|| RandomState::new().hash_one(std::process::id()) >> 32);
-        let seconds_max = usize::try_from(run.fault_max.as_secs()).unwrap_or(1);
-        let mut draws =
-            Draws { state: seed, kinds: Box::pin(candidates(&cluster, global)).await?, seconds_max };
-        if run.dry_run {
-            return preview(&mut draws, seed, global);
+        let campaign = Campaign { run: &run, cluster: Cluster::of(global), seed };
+        driver::run(&campaign, run.dry_run, run.consent, global).await
+    }
+}
+
+struct Campaign<'a> {
+    run: &'a Run,
+    cluster: Cluster,
+    seed: u64,
+}
+
+impl Change for Campaign<'_> {
+    type Plan = Draws;
+    type Started = Draws;
+
+    async fn plan(&self, global: &Global) -> Result<Draws, Failed> {
+        let (kinds, run) = (candidates(&self.cluster, global).await?, self.run);
+        if !run.dry_run {
+            let healthy = self.cluster.until_healthy(run.settle.min(START_WAIT)).await;
+            healthy.map_err(|errors| refused(format!("the cluster is unhealthy: {errors}")))?;
         }
-        cluster
-            .until_healthy(run.settle.min(START_WAIT))
-            .await
-            .map_err(|errors| refused(format!("the cluster is unhealthy: {errors}")))?;
-        run.consent.check_at_terminal("inject random faults into this cluster")?;
-        global.hint(&format!("chaos with seed {seed} for {}s", run.duration.as_secs()));
-        let mut injected = Vec::new();
+        Ok(Draws {
+            state: self.seed,
+            kinds,
+            seconds_max: usize::try_from(run.fault_max.as_secs()).unwrap_or(1),
+        })
+    }
+
+    async fn report(&self, mut draws: Draws, global: &Global) -> Result<Exit, Failed> {
+        preview(&mut draws, self.seed, global)
+    }
+
+    fn review(&self, _: &Draws, _: &Global) -> Result<Review, Failed> {
+        Ok(Review::ConfirmAtTerminal("inject random faults into this cluster".to_owned()))
+    }
+
+    async fn apply(&self, draws: Draws, global: &Global) -> Result<Draws, Failed> {
+        global.hint(&format!("chaos with seed {} for {}s", self.seed, self.run.duration.as_secs()));
+        Ok(draws)
+    }
+
+    async fn follow(&self, mut draws: Draws, global: &Global) -> Result<Exit, Failed> {
+        let (Self { run, cluster, seed }, mut injected) = (self, Vec::new());
         let outcome = tokio::select! {
             biased;
             () = super::stop_requested() => None,
-            outcome = Box::pin(run.inject(&cluster, &mut draws, &mut injected, global)) => Some(outcome),
+            outcome = Box::pin(run.inject(cluster, &mut draws, &mut injected, global)) => Some(outcome),
         };
         let Some(problem) = outcome.transpose()? else {
             if let Some(last) = injected.last() {
@@ -169,7 +198,7 @@ impl Chaos {
         });
         let (verdict, exit) =
             if problem.is_none() { ("pass", Exit::Done) } else { ("fail", Exit::NotPassed) };
-        if is_table(global) {
+        if global.is_table() {
             let cause = problem.as_ref().map_or_else(String::new, |it| format!("! {}\n", cell::plain(it)));
             output::print(&format!(
                 "{cause}verdict: {} · seed {seed}, faults injected: {}\n",
@@ -187,12 +216,12 @@ impl Chaos {
 
 fn preview(draws: &mut Draws, seed: u64, global: &Global) -> Result<Exit, Failed> {
     let faults: Vec<NewFault> = (0..DRY_RUN_DRAWS).map(|_| draws.draw()).collect();
-    for fault in faults.iter().filter(|_| is_table(global)) {
+    for fault in faults.iter().filter(|_| global.is_table()) {
         let targets = cell::list(fault.hub.iter().chain(&fault.service).chain(&fault.nodes));
         output::print(&format!("{:<16}{:>4}s  {targets}\n", fault.kind, fault.seconds.unwrap_or(0)))?;
     }
     output::print_done(&json!({ "schema": api::SCHEMA, "seed": seed, "faults": faults }), global)?;
-    global.hint(&format!("dry run with seed {seed}: nothing was changed"));
+    global.hint(&format!("the first draws of seed {seed}"));
     Ok(Exit::Done)
 }
 

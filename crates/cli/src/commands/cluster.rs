@@ -7,21 +7,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Operation as _;
+use api::args::duration;
 use clap::{Args, Subcommand};
 use node::Platform;
+use operations::offline::LostCluster;
 use peers::Refusal;
 use peers::identity::files::{Files, NodeRecord};
 use peers::identity::{bootstrap, ca_rotation, clients, tokens};
-use runtime::config::{host_of, is_this_machine};
+use runtime::config::{Profile, host_of, is_this_machine};
 use runtime::observe::codes;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::args::{Global, duration};
+use crate::args::{Global, Op};
 use crate::client::Client;
 use crate::commands::apply::Apply;
 use crate::commands::cluster_recover::Recover;
-use crate::commands::config::Directory;
+use crate::commands::config::{self, Directory};
+use crate::commands::recovery::status::unreadable;
 use crate::commands::restore::RestoreCluster;
 use crate::commands::{ask, doctor, plan};
 use crate::failed::{Exit, Failed};
@@ -39,13 +43,11 @@ pub(crate) enum Cluster {
     /// Issue a server certificate for client and worker connections, signed by the cluster CA
     Certificate(Certificate),
     /// Create a CA to replace one whose key is lost or stolen. Changes no node
-    #[command(alias = "new-authority")]
     CreateCa(CreateCa),
     /// Replace the CA of a stopped node, keeping its data
-    #[command(alias = "take-authority")]
     InstallCa(InstallCa),
-    /// Show which single and double failures the cluster tolerates, and pending replica moves
-    Plan,
+    /// Show what the loss of each node, zone or site would stop, and pending replica moves
+    Plan(Op<api::ShowClusterPlan>),
     /// Compare the cluster with a specification file, and apply the resulting plan
     Apply(Apply),
     /// Upgrade Outlast one upgrade domain at a time, and roll back if it fails
@@ -56,11 +58,7 @@ pub(crate) enum Cluster {
     #[command(subcommand)]
     Recover(Recover),
     /// Allow direct changes to the task hubs and nodes of a locked cluster, in an emergency
-    BreakLock {
-        /// Reason to record in the audit log
-        #[arg(long, value_name = "TEXT")]
-        reason: String,
-    },
+    BreakLock(Op<api::BreakLock>),
 }
 
 /// Arguments of `outlast cluster init`.
@@ -74,6 +72,13 @@ pub(crate) struct Init {
     /// Address at which other nodes reach this node
     #[arg(long, default_value = "127.0.0.1:4003", value_name = "HOST:PORT")]
     address: String,
+    /// Take the CA from the encrypted backup of a lost cluster, so that its clients trust this one. Also issues
+    /// `tls.certificate` and `tls.key` if both are missing
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Backup ID of that cluster, if several use the location
+    #[arg(long, value_name = "ID", requires = "from")]
+    cluster: Option<String>,
 }
 
 /// Arguments of `outlast cluster token`.
@@ -82,7 +87,7 @@ pub(crate) struct Token {
     #[command(flatten)]
     directory: Directory,
     /// Lifetime of the token, from 1m to 30d
-    #[arg(long = "ttl", alias = "valid", default_value = "24h", value_name = "DURATION")]
+    #[arg(long = "ttl", default_value = "24h", value_name = "DURATION")]
     valid: String,
     /// Create a token that only replaces this member, which has lost its data (see `outlast serve --rejoin`)
     #[arg(long, value_name = "NAME")]
@@ -166,17 +171,16 @@ impl Cluster {
             Self::InstallCa(take) => take.run(global),
             Self::Recover(recover) => recover.run(global),
             Self::Upgrade(upgrade) => ask(upgrade.run(global)),
-            Self::Plan => ask(plan::run(global)),
+            Self::Plan(op) => ask(plan::run(op.request(), global)),
             Self::Restore(restore) => ask(restore.run(global)),
             Self::Apply(apply) => ask(apply.run(global)),
-            Self::BreakLock { reason } => ask(break_lock(reason, global)),
+            Self::BreakLock(op) => ask(break_lock(&op, global)),
         }
     }
 }
 
-async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
-    let done =
-        Client::of(global).send(api::break_lock(&api::BreakLockRequest { reason: reason.clone() })).await?;
+async fn break_lock(op: &api::BreakLock, global: &Global) -> Result<Exit, Failed> {
+    let (reason, done) = (&op.body.reason, Client::of(global).send(op.request()).await?);
     output::print_done(&json!({ "schema": 1, "reason": reason, "changed": done.changed }), global)?;
     if !global.quiet {
         note(if !done.changed {
@@ -190,19 +194,50 @@ async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
 
 impl Init {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { directory, name, address } = self;
-        let data = directory.find_to_write()?;
+        let Self { directory, name, address, from, cluster } = self;
+        let (file, data) = (directory.config.clone(), directory.find_to_write()?);
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
+        let mut source = None;
+        if let Some(from) = &from {
+            let config = config::load(config::loader(Profile::Serve, file.as_deref())?)?.config;
+            let read = ask(async {
+                let lost = LostCluster::find((from, cluster.as_deref()), &config, &*disk).await;
+                source = Some((lost.map_err(|it| unreadable(&it))?, config.tls.clone()));
+                Ok(Exit::Done)
+            })?;
+            if read != Exit::Done {
+                return Ok(read);
+            }
+        }
+        let no_ca = || {
+            let why =
+                "the backup holds no CA: it is not encrypted, or no node with the CA key has uploaded to it";
+            Failed::new(Exit::Failure, &codes::RESTORE_REFUSED, why)
+                .next("omit --from; clients then need the new ca.pem")
+        };
+        let ca = source.as_ref().map(|(lost, _)| lost.ca().ok_or_else(no_ca)).transpose()?;
         let files = Files::new(Arc::clone(&disk), &data);
-        let kept = bootstrap::found(&files, &name, &address, clock.wall(), &*entropy);
+        let kept = bootstrap::found_with(&files, (&name, &address), ca, clock.wall(), &*entropy);
         let kept = kept.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         output::show(&shown(kept), NODE, global)?;
-        if !global.quiet {
-            let (word, data) = (api::shell_word(&data.to_string_lossy()), data.display());
-            note(&format!("start or restart the node:  outlast serve --data {word}"));
-            note(&format!("create a join token:        outlast cluster token --data {word}"));
-            note(&format!("back up the CA key:         {data}/cluster/ca.key"));
+        if let Some((lost, Some(tls))) = &source
+            && !(tls.certificate.exists() || tls.key.exists() || lost.hosts().is_empty())
+        {
+            issue(&data, &lost.hosts(), (&tls.certificate, &tls.key)).map_err(|it| {
+                it.not_happened("the cluster exists, but has no server certificate")
+                    .next("outlast cluster certificate --help")
+            })?;
+            global.hint(&format!("issued {} for {}", tls.certificate.display(), cell::list(lost.hosts())));
         }
+        let word = |path: &Path| api::shell_word(&path.to_string_lossy());
+        let flags = format!(
+            "--data {}{}",
+            word(&data),
+            file.map(|it| format!(" --config {}", word(&it))).unwrap_or_default()
+        );
+        global.hint(&format!("start or restart the node:  outlast serve {flags}"));
+        global.hint(&format!("create a join token:        outlast cluster token {flags}"));
+        global.hint(&format!("back up the CA key:         {}/cluster/ca.key", data.display()));
         Ok(Exit::Done)
     }
 }
@@ -233,26 +268,10 @@ impl Certificate {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { names, directory, out } = self;
         let data = directory.find()?;
-        let place = data.display().to_string();
-        let Platform { disk, clock, entropy: _, calm: _ } = Platform::real();
-        let created = clients::certificate(&Files::new(disk, &data), &names, clock.wall());
-        let created = created.map_err(|refusal| failed(&place, &refusal))?;
-        let put = |name: &str, text: &str, mode| {
-            let path = out.join(name);
-            // Replace the file atomically: the old one may be in use, or have looser permissions.
-            let new = out.join(format!("{name}.new"));
-            let written = std::fs::create_dir_all(&out).and_then(|()| write_new(&new, text, mode, &data));
-            written
-                .and_then(|()| std::fs::rename(&new, &path))
-                .map_err(|error| Failed::local(format!("{}: {error}", path.display())))?;
-            Ok::<String, Failed>(path.display().to_string())
-        };
-        let files = CertificateFiles {
-            schema: 1,
-            key: put("server.key", &created.key, 0o600)?,
-            certificate: put("server.pem", &created.certificate, 0o644)?,
-            authority: put("ca.pem", &created.ca, 0o644)?,
-        };
+        let [key, certificate, authority] = ["server.key", "server.pem", "ca.pem"].map(|name| out.join(name));
+        put(&authority, &issue(&data, &names, (&certificate, &key))?, 0o644, &data)?;
+        let [key, certificate, authority] = [key, certificate, authority].map(|it| it.display().to_string());
+        let files = CertificateFiles { schema: 1, key, certificate, authority };
         output::show(&Document::new(files), FILES, global)?;
         if !global.quiet {
             note("on the node:             set tls.certificate and tls.key");
@@ -260,6 +279,25 @@ impl Certificate {
         }
         Ok(Exit::Done)
     }
+}
+
+/// Writes a server certificate and its key, and returns the CA's certificate.
+fn issue(data: &Path, names: &[String], (certificate, key): (&Path, &Path)) -> Result<String, Failed> {
+    let Platform { disk, clock, .. } = Platform::real();
+    let created = clients::certificate(&Files::new(disk, data), names, clock.wall());
+    let created = created.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
+    put(key, &created.key, 0o600, data)?;
+    put(certificate, &created.certificate, 0o644, data).map(|()| created.ca)
+}
+
+/// Replaces a file atomically: the old one may be in use, or have looser permissions.
+fn put(path: &Path, text: &str, mode: u32, data: &Path) -> Result<(), Failed> {
+    let new = path.with_added_extension("new");
+    path.parent()
+        .map_or(Ok(()), std::fs::create_dir_all)
+        .and_then(|()| write_new(&new, text, mode, data))
+        .and_then(|()| std::fs::rename(&new, path))
+        .map_err(|error| Failed::local(format!("{}: {error}", path.display())))
 }
 
 impl CreateCa {

@@ -2,18 +2,31 @@
 
 use std::path::Path;
 
+use api::args::duration;
 use runtime::observe::codes;
 use toml::{Table, Value};
 
-use crate::args::{duration, text_file};
+use crate::args::text_file;
 use crate::failed::{Exit, Failed};
 
-/// What the catalog does not store about a hub, and where it is configured.
-const ELSEWHERE: [(&str, &str); 4] = [
-    ("retention", "use the node setting `hubs.retention`"),
-    ("events", "use the node settings under `[events]`"),
+/// Keys that a hub's table does not have, and where they are configured.
+const ELSEWHERE: [(&str, &str); 3] = [
+    ("events", "declare webhooks in the hub's `subscriptions` table"),
     ("schedules", "schedules are data of the hub; use `outlast schedule create`"),
     ("follow_workers", "move it to the hub's `lease` table"),
+];
+
+/// The keys whose API fields have other names, and those names.
+const FIELDS: [(&str, &str); 9] = [
+    ("two_person_approval", "second_person"),
+    ("accept_one_domain", "one_domain_is_fine"),
+    ("keep", "keep_days"),
+    ("failover_timeout", "silence_max"),
+    ("failback", "fail_back"),
+    ("after", "stable_seconds"),
+    ("per_day", "times_a_day"),
+    ("probe_url", "ask"),
+    ("require_approval", "approved_first"),
 ];
 
 pub(super) fn read(file: &Path) -> Result<api::Specification, Failed> {
@@ -33,7 +46,10 @@ fn parse(text: &str) -> Result<api::Specification, String> {
     convert(&[], &mut value)?;
     // Decoding the text itself gives errors with line numbers.
     let specification = if value == written { toml::from_str(text) } else { value.try_into() };
-    specification.map_err(|error: toml::de::Error| error.to_string())
+    specification.map_err(|error: toml::de::Error| {
+        let rename = |text: String, (key, field)| text.replace(&format!("`{field}`"), &format!("`{key}`"));
+        FIELDS.into_iter().fold(error.to_string(), rename)
+    })
 }
 
 /// Converts the value at `path`, and all below it, to the API's form.
@@ -42,8 +58,8 @@ fn convert(path: &[&str], value: &mut Value) -> Result<(), String> {
         (_, Value::Datetime(time)) => *value = Value::String(time.to_string()),
         (
             ["hubs", _, "max_work_item"]
-            | ["hubs", _, "activities", _, "rate" | "timeout"]
-            | ["hubs", _, "lease", "failover_timeout" | "silence_max"]
+            | ["hubs", _, "activities", _, "rate" | "timeout" | "heartbeat_timeout"]
+            | ["hubs", _, "lease", "failover_timeout"]
             | ["hubs", _, "recovery", "quorum_loss_wait"]
             | ["services", _, "run", "memory" | "start_timeout" | "stop_timeout"],
             Value::Integer(number),
@@ -52,7 +68,7 @@ fn convert(path: &[&str], value: &mut Value) -> Result<(), String> {
             for (key, value) in table.iter_mut() {
                 convert(&[path, &[key.as_str()]].concat(), value)?;
             }
-            convert_keys(path, table).map_err(|why| format!("{}.{why}", path.join(".")))?;
+            convert_keys(path, table).map_err(|why| [path, &[why.as_str()]].concat().join("."))?;
         }
         _ => {}
     }
@@ -61,42 +77,55 @@ fn convert(path: &[&str], value: &mut Value) -> Result<(), String> {
 
 fn convert_keys(path: &[&str], table: &mut Table) -> Result<(), String> {
     match path {
-        ["backup"] | ["hubs", _, "backup"] => convert_duration(table, "keep", "keep_days", duration::days),
-        ["hubs", _, "lease", "failback" | "fail_back"] => {
-            if !table.contains_key("times_a_day") {
-                table.entry("per_day").or_insert(Value::Integer(1));
+        [] | ["hubs", _, "lease"] => {}
+        ["backup"] | ["hubs", _, "backup"] => convert_duration(table, "keep", duration::days)?,
+        ["hubs", _, "lease", "failback"] => {
+            if table.entry("per_day").or_insert(Value::Integer(1)).as_integer() == Some(0) {
+                table.entry("after").or_insert(Value::Integer(0));
             }
-            if table.get("per_day") == Some(&Value::Integer(0)) && !table.contains_key("after") {
-                table.entry("stable_seconds").or_insert(Value::Integer(0));
+            if !table.contains_key("after") {
+                return Err("after is required".to_owned());
             }
-            convert_duration(table, "after", "stable_seconds", duration::seconds)?;
-            table.contains_key("stable_seconds").then_some(()).ok_or_else(|| "after is required".to_owned())
+            convert_duration(table, "after", duration::seconds)?;
         }
         ["hubs", _] => {
-            let misplaced = ELSEWHERE.into_iter().find(|(key, _)| table.contains_key(*key));
-            misplaced.map_or(Ok(()), |(key, advice)| Err(format!("{key}: {advice}")))
+            if let Some((key, advice)) = ELSEWHERE.into_iter().find(|(key, _)| table.contains_key(*key)) {
+                return Err(format!("{key}: {advice}"));
+            }
         }
-        _ => Ok(()),
+        // The decoder's error would quote the line, and so the secret.
+        ["hubs", _, "subscriptions", _] if table.contains_key("secret") || table.contains_key("headers") => {
+            return Err(
+                "secret: a cluster file holds no secret; use `secret_file` and `header_files`".to_owned()
+            );
+        }
+        // Keys of other tables are the API's, or names that the user chose.
+        _ => return Ok(()),
     }
+    for (key, field) in FIELDS {
+        if table.contains_key(field) {
+            return Err(format!("{field}: unknown key; did you mean `{key}`?"));
+        }
+        if let Some(value) = table.remove(key) {
+            table.insert(field.to_owned(), value);
+        }
+    }
+    Ok(())
 }
 
 fn convert_duration(
     table: &mut Table,
     key: &str,
-    field: &str,
     parse: fn(&str) -> Result<u32, String>,
 ) -> Result<(), String> {
-    let number = match table.remove(key) {
-        None => return Ok(()),
-        Some(Value::String(text)) => parse(&text),
-        Some(Value::Integer(seconds)) => parse(&seconds.to_string()),
-        Some(other) => Err(format!("expected a duration, found {}", other.type_str())),
+    let Some(value) = table.get_mut(key) else { return Ok(()) };
+    let number = match &*value {
+        Value::String(text) => parse(text),
+        Value::Integer(seconds) => parse(&seconds.to_string()),
+        other => Err(format!("expected a duration, found {}", other.type_str())),
     };
-    let number = number.map_err(|why| format!("{key}: {why}"))?;
-    match table.insert(field.to_owned(), Value::Integer(number.into())) {
-        Some(_) => Err(format!("{key}: {field} is its earlier name; give only one")),
-        None => Ok(()),
-    }
+    *value = Value::Integer(number.map_err(|why| format!("{key}: {why}"))?.into());
+    Ok(())
 }
 
 #[cfg(test)]
@@ -106,32 +135,33 @@ mod tests {
     const REFERENCE: &str = include_str!("../../../../docs/reference/cluster-file.md");
 
     #[test]
-    fn current_and_earlier_keys_send_the_released_fields() {
-        let current = "two_person_approval = true
+    fn keys_become_the_fields_of_the_api() {
+        let file = "two_person_approval = true
             [hubs.a]
             accept_one_domain = true
             backup = { to = 'u', keep = '2w' }
             lease.failover_timeout = 5
             lease.failback = { after = 00:10:00, probe_url = 'p', require_approval = true }";
-        let earlier = "second_person = true
+        let request = "second_person = true
             [hubs.a]
             one_domain_is_fine = true
             backup = { to = 'u', keep_days = 14 }
             lease.silence_max = '5'
             lease.fail_back = { stable_seconds = 600, times_a_day = 1, ask = 'p', approved_first = true }";
-        let [current, earlier] = [current, earlier].map(|text| serde_json::json!(parse(text).unwrap()));
-        assert_eq!(current, earlier);
-        assert_eq!(current["hubs"]["a"]["lease"]["silence_max"], "5");
+        let request: api::Specification = toml::from_str(request).unwrap();
+        assert_eq!(serde_json::json!(parse(file).unwrap()), serde_json::json!(request));
     }
 
     #[test]
     fn errors_name_the_key() {
         for (text, error) in [
-            ("second_person = true\ntwo_person_approval = false", "duplicate"),
-            ("backup = { to = 'u', keep = '1d', keep_days = 30 }", "backup.keep: keep_days is"),
+            ("second_person = true", "did you mean `two_person_approval`?"),
+            ("hubs.a.lease.failover = 1", "`failover_timeout`"),
+            ("backup = { to = 'u', keep = '1d', keep_days = 30 }", "backup.keep_days: unknown key"),
             ("backup = { to = 'u', keep = 30 }", "whole number of days"),
             ("hubs.a.lease.failback = {}", "failback.after is required"),
-            ("hubs.a.retention = '1d'", "`hubs.retention`"),
+            ("hubs.a.events = {}", "`subscriptions`"),
+            ("hubs.a.subscriptions.mail.secret = 'whsec_a'", "`secret_file`"),
             ("\nhubs.a.replica = 1", "line 2"),
         ] {
             assert!(parse(text).unwrap_err().contains(error), "{text}");
@@ -158,6 +188,7 @@ mod tests {
             "hub place",
             "hub replicate",
             "hub limit",
+            "events subscribe",
             "lease failback",
             "backup enable",
             "recovery policy",

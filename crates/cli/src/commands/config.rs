@@ -6,12 +6,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use runtime::config::{Loaded, Loader, Origin, Problems, Profile, Setting, Shown};
+use runtime::config::{Loaded, Loader, Origin, Problems, Profile, Shown};
 use runtime::observe::codes;
 use rustix::process::geteuid;
 use serde::Serialize;
 
-use crate::args::{Form, Global};
+use crate::args::Global;
 use crate::endpoints::DATA_DIR_DEFAULT;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
@@ -89,8 +89,6 @@ struct Entry {
     setting: &'static str,
     value: String,
     origin: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    alias_of: Option<&'static str>,
 }
 
 const PLAIN: &[Column<Entry>] =
@@ -108,20 +106,9 @@ impl Config {
         let profile = if show.dev { Profile::Dev } else { Profile::Serve };
         let of_serve = std::env::var_os("OUTLAST_CONFIG").filter(|_| !show.dev).map(PathBuf::from);
         let loaded = load(loader(profile, show.config.or(of_serve).as_deref())?)?;
-        let entry = |it: &Shown| Entry {
-            setting: it.key,
-            value: it.value.clone(),
-            origin: it.origin.to_string(),
-            alias_of: None,
-        };
-        let mut entries: Vec<Entry> = loaded.shown.iter().map(entry).collect();
-        // Scripts look settings up by key, so machine-readable output also lists the aliases.
-        if !matches!(global.output, Form::Table | Form::Wide) {
-            entries.extend(loaded.shown.iter().filter_map(|it| {
-                Some(Entry { setting: Setting::find(it.key)?.alias()?, alias_of: Some(it.key), ..entry(it) })
-            }));
-        }
-        let list = Document::list("settings", entries.into_iter().map(Document::new).collect());
+        let entry =
+            |it: &Shown| Entry { setting: it.key, value: it.value.clone(), origin: it.origin.to_string() };
+        let list = Document::list("settings", loaded.shown.iter().map(entry).map(Document::new).collect());
         output::show_rows(&list, if show.origin { WITH_ORIGIN } else { PLAIN }, global)
     }
 }

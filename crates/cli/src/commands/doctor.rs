@@ -27,7 +27,7 @@ pub(crate) struct Doctor {
     salvage: bool,
     /// Restore full voting rights to recovering replicas (OL-5005) when the node they wait for is permanently
     /// lost. Can lose acknowledged writes
-    #[arg(long = "force-end-recovery", alias = "end-doubt")]
+    #[arg(long = "force-end-recovery")]
     end_doubt: bool,
     /// Confirm --force-end-recovery, which otherwise only explains the risk
     #[arg(long, requires = "end_doubt")]

@@ -3,18 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use api::args::duration::{self, MINUTE};
 use api::{DrillKind, DrillReport, DrillVerdict};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::backup::is_table;
-use super::consent::Consent;
-use super::{ask, hint_dry_run, run_with_cleanup};
+use super::{ask, run_with_cleanup};
 use crate::args::Global;
-use crate::args::duration::{self, MINUTE};
 use crate::client::Client;
 use crate::drill::report::{self, Marks, seconds};
 use crate::drill::{self, Cluster, Options, Plan};
+use crate::driver::{self, Change, Consent, Review};
 use crate::endpoints;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column, wide};
@@ -41,48 +40,13 @@ pub(crate) enum Drill {
     },
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Kind {
-    /// Crash a node
-    NodeLoss,
-    /// Crash all nodes of a zone
-    ZoneLoss,
-    /// Crash the nodes and the worker of the owner site
-    SiteLoss,
-    /// Kill the owner's worker
-    AppLoss,
-    /// Destroy most replicas, and recover from the rest
-    QuorumLoss,
-    /// Destroy all replicas, and recover from the backup
-    DataLoss,
-    /// Remove the hub, and restore it from the backup
-    Restore,
-    /// Move the hub to the --standby cluster and back
-    Switchover,
-}
-
-impl From<Kind> for DrillKind {
-    fn from(kind: Kind) -> Self {
-        match kind {
-            Kind::NodeLoss => Self::NodeLoss,
-            Kind::ZoneLoss => Self::ZoneLoss,
-            Kind::SiteLoss => Self::SiteLoss,
-            Kind::AppLoss => Self::AppLoss,
-            Kind::QuorumLoss => Self::QuorumLoss,
-            Kind::DataLoss => Self::DataLoss,
-            Kind::Restore => Self::Restore,
-            Kind::Switchover => Self::Switchover,
-        }
-    }
-}
-
 /// Arguments of `outlast drill run`.
 #[derive(Debug, Args)]
 pub(crate) struct Run {
     /// The disaster
-    #[arg(value_parser = crate::args::variant::<Kind>())]
-    kind: Kind,
-    /// Write the report to this .html or .json file; may be repeated
+    #[arg(value_parser = api::args::variant::<DrillKind>())]
+    kind: DrillKind,
+    /// Write the report to this .html or .json file
     #[arg(long, value_name = "FILE", value_parser = report_path)]
     report: Vec<PathBuf>,
     /// Longest recovery time that passes [default: 2m for quorum-loss, data-loss and restore, otherwise 30s]
@@ -100,7 +64,7 @@ pub(crate) struct Run {
     /// Object store or shared directory for the scratch hub [default: that of the --like hub, or the cluster's]
     #[arg(long, value_name = "URL")]
     backup_to: Option<String>,
-    /// gRPC address of a node, if the one it listens on is not reachable from here; may be repeated
+    /// gRPC address of a node, if the one it listens on is not reachable from here
     #[arg(long, value_name = "[NODE=]URL")]
     grpc: Vec<String>,
     #[command(flatten)]
@@ -155,7 +119,7 @@ impl Drill {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         match self {
-            Self::Run(run) => run_with_cleanup(Box::pin(run.run(global))),
+            Self::Run(run) => run_with_cleanup(driver::run(&*run, run.dry_run, run.consent, global)),
             Self::List => ask(async {
                 let list = client.send(api::list_drills()).await?;
                 list.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", it.detail)));
@@ -187,7 +151,7 @@ async fn show(client: &Client, id: u64, file: Option<&Path>, global: &Global) ->
         )?;
     }
     output::show(&drill, COLUMNS, global)?;
-    if let Some(found) = drill.report.as_ref().filter(|_| is_table(global)) {
+    if let Some(found) = drill.report.as_ref().filter(|_| global.is_table()) {
         output::print(&format!("\n{}", report::text(found)))?;
     }
     Ok(Exit::Done)
@@ -195,7 +159,7 @@ async fn show(client: &Client, id: u64, file: Option<&Path>, global: &Global) ->
 
 impl Run {
     fn options(&self, global: &Global) -> Result<Options, Failed> {
-        let (kind, second) = (DrillKind::from(self.kind), &self.second);
+        let (kind, second) = (self.kind, &self.second);
         let defaults = Marks::of(kind);
         let is_switchover = kind == DrillKind::Switchover;
         for (option, is_misplaced) in [
@@ -206,7 +170,7 @@ impl Run {
             (
                 "--target",
                 self.target.is_some()
-                    && !matches!(self.kind, Kind::NodeLoss | Kind::ZoneLoss | Kind::SiteLoss),
+                    && !matches!(self.kind, DrillKind::NodeLoss | DrillKind::ZoneLoss | DrillKind::SiteLoss),
             ),
             (
                 "--rpo; it must lose nothing",
@@ -241,42 +205,57 @@ impl Run {
             ..options
         })
     }
+}
 
-    async fn run(&self, global: &Global) -> Result<Exit, Failed> {
-        let plan = Box::pin(Plan::new(self.options(global)?)).await?;
-        let (kind, Marks { rto, rpo }, summary) = (plan.options.kind, plan.options.marks, plan.summary());
-        let mut text = format!(
-            "Drill {kind}: {summary}.\nScratch hub: {}.\nPass marks: RTO {}, RPO {}, no wrong result, and a healthy cluster afterwards.\n",
-            plan.scratch_settings(),
-            seconds(rto),
-            seconds(rpo)
-        );
-        text.extend(plan.warnings.iter().map(|it| format!("warning: {}\n", cell::plain(it))));
-        if is_table(global) {
-            output::print(&text)?;
-        } else {
-            global.hint(text.trim_end());
-        }
-        if self.dry_run {
-            let marks = json!({ "rto_ms": rto.as_millis(), "rpo_ms": rpo.as_millis() });
-            output::print_done(
-                &json!({
-                    "schema": api::SCHEMA, "kind": kind, "plan": summary, "marks": marks,
-                    "like": plan.template.as_ref().map(|it| &it.name), "warnings": plan.warnings,
-                }),
-                global,
-            )?;
-            hint_dry_run(true, global);
-            return Ok(Exit::Done);
-        }
-        if plan.affects_other_hubs() {
-            self.consent.check_at_terminal("crash nodes of this cluster")?;
-        }
+fn describe(plan: &Plan) -> String {
+    let Options { kind, marks: Marks { rto, rpo }, .. } = plan.options;
+    let mut text = format!(
+        "Drill {kind}: {}.\nScratch hub: {}.\nPass marks: RTO {}, RPO {}, no wrong result, and a healthy cluster afterwards.\n",
+        plan.summary(),
+        plan.scratch_settings(),
+        seconds(rto),
+        seconds(rpo)
+    );
+    text.extend(plan.warnings.iter().map(|it| format!("warning: {}\n", cell::plain(it))));
+    text
+}
+
+impl Change for Run {
+    type Plan = Plan;
+    type Started = DrillReport;
+
+    async fn plan(&self, global: &Global) -> Result<Plan, Failed> {
+        Plan::new(self.options(global)?).await
+    }
+
+    async fn report(&self, plan: Plan, global: &Global) -> Result<Exit, Failed> {
+        driver::preview(&describe(&plan), global)?;
+        let Options { kind, marks: Marks { rto, rpo }, .. } = plan.options;
+        let json = json!({
+            "schema": api::SCHEMA, "kind": kind, "plan": plan.summary(),
+            "marks": { "rto_ms": rto.as_millis(), "rpo_ms": rpo.as_millis() },
+            "like": plan.template.as_ref().map(|it| &it.name), "warnings": plan.warnings,
+        });
+        output::print_done(&json, global).map(|()| Exit::Done)
+    }
+
+    fn review(&self, plan: &Plan, global: &Global) -> Result<Review, Failed> {
+        driver::preview(&describe(plan), global)?;
+        Ok(match plan.affects_other_hubs() {
+            true => Review::ConfirmAtTerminal("crash nodes of this cluster".to_owned()),
+            false => Review::Proceed,
+        })
+    }
+
+    async fn apply(&self, plan: Plan, global: &Global) -> Result<DrillReport, Failed> {
         let began = Instant::now();
         let report =
             |step: &str| global.hint(&format!("{:>9}  {}", seconds(began.elapsed()), cell::plain(&step)));
-        let result = Box::pin(drill::execute(&plan, &report, super::stop_requested())).await?;
-        if is_table(global) {
+        drill::execute(&plan, &report, super::stop_requested()).await
+    }
+
+    async fn follow(&self, result: DrillReport, global: &Global) -> Result<Exit, Failed> {
+        if global.is_table() {
             output::print(&report::text(&result))?;
         }
         output::print_done(&json!(result), global)?;
@@ -294,6 +273,7 @@ impl Standby {
             server: Some(self.standby.clone()?),
             ca: self.standby_ca.clone(),
             token_file: self.standby_token_file.clone(),
+            credentials: Default::default(),
             ..global.clone()
         };
         // OUTLAST_TOKEN belongs to the first cluster.

@@ -1,18 +1,19 @@
 //! `outlast entity`: entity state, locks and signals.
 //!
-//! An entity id is `@name@key`. Only orchestrations can call an entity and wait for the result.
+//! An entity id is `@name@key`.
 
+use api::Operation as _;
 use clap::{Args, Subcommand};
 
-use super::batch::{self, CHANGED, Outcome};
-use super::consent::Consent;
+use super::batch::{self, CHANGED};
 use super::instance::local::{Local, hint_age};
 use super::instance::queue::Queue;
 use super::instance::restore::Restore;
 use super::instance::value;
 use super::pages::{self, at_least_one};
-use crate::args::{Form, Global};
+use crate::args::{Confirmed, Form, Global, MaybeLocal};
 use crate::client::Client;
+use crate::driver::{self, Consent};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -25,14 +26,11 @@ pub(crate) enum Entity {
     /// List the entities of the task hub
     List(List),
     /// Show an entity and its state
-    Show {
-        /// Entity id: @name@key
-        id: String,
-        #[command(flatten)]
-        local: Local,
-    },
+    Show(MaybeLocal<api::ShowEntity>),
     /// Send a one-way operation to an entity
     Signal(Signal),
+    /// Run an operation and print its result. Exits with 1 if it fails, 7 on timeout
+    Call(super::entity_call::Call),
     /// List the signals that are scheduled for an entity
     Signals {
         /// Entity id: @name@key
@@ -53,23 +51,9 @@ pub(crate) enum Entity {
         ids: Vec<String>,
     },
     /// Release a lock that data loss has orphaned
-    Unlock {
-        /// Entity id: @name@key
-        id: String,
-        /// The instance that holds the lock. If another one holds it, nothing changes
-        #[arg(long, value_name = "INSTANCE")]
-        holder: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Unlock(Confirmed<api::UnlockEntity>),
     /// Delete the state of entities. Pending operations then run without state, or are discarded if the entity is stopped
-    Delete {
-        /// Entity ids, or - to read them from standard input
-        #[arg(required = true)]
-        ids: Vec<String>,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Delete(super::entity_delete::Delete),
     /// Restore the state of an entity from the backup
     Restore(Restore),
 }
@@ -80,25 +64,9 @@ pub(crate) struct List {
     /// Only entities with this name
     #[arg(long, conflicts_with = "prefix")]
     name: Option<String>,
-    /// Only ids with this prefix
-    #[arg(long)]
-    prefix: Option<String>,
-    /// Only entities modified at or after this time, such as 2027-01-05 or "10m ago"
-    #[arg(long = "updated-from", alias = "modified-from", value_name = "TIME")]
-    modified_from: Option<String>,
-    /// Only entities modified before this time, such as 2027-01-05 or "10m ago"
-    #[arg(long = "updated-before", alias = "modified-before", value_name = "TIME")]
-    modified_before: Option<String>,
-    /// Only entities that no worker can run
-    #[arg(long)]
-    stuck: bool,
-    /// Only locked entities, with waiters and any deadlock
-    #[arg(long, conflicts_with_all = ["stuck", "values", "modified_from", "modified_before"])]
-    locked: bool,
-    /// Include entity state
-    #[arg(long)]
-    values: bool,
-    /// Maximum number of entities [default: 100; all with -o ids or -o jsonl]
+    #[command(flatten)]
+    filter: api::EntityQuery,
+    /// Maximum number of entities [default: 100; all with -o csv, ids or jsonl]
     #[arg(long, value_parser = at_least_one())]
     limit: Option<usize>,
     /// List all matches
@@ -118,9 +86,8 @@ pub(crate) struct Signal {
     /// Operation input: JSON, @FILE, or - for standard input
     #[arg(long, value_name = "JSON")]
     data: Option<String>,
-    /// Deliver no earlier than this time, such as 2027-01-05T09:00Z or "in 2h"
-    #[arg(long, value_name = "TIME")]
-    at: Option<String>,
+    #[command(flatten)]
+    query: api::SignalQuery,
     #[command(flatten)]
     queue: Queue,
 }
@@ -157,6 +124,9 @@ const FIELDS: &[Column<api::Entity>] = &[
     column("LOCKED SINCE", |it, look| cell::time(&it.locked_by.as_ref().map(|it| &it.since), look)),
     column("STUCK", |it, _| cell::plain(&it.stuck)),
     column("STOPPED", |it, _| cell::plain(&it.stopped)),
+    column("LAST REQUESTS", |it, _| {
+        cell::list(it.requests.iter().map(|it| format!("{} by {}", it.name, it.caller)))
+    }),
     wide("LOCKED BY EXECUTION", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.execution))),
     wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
     wide("PARTITION", |it, _| cell::plain(&it.partition)),
@@ -167,58 +137,46 @@ const SIGNALS: &[Column<api::ScheduledSignal>] = &[
     column("DUE", |it, _| cell::plain(&it.due_at)),
 ];
 
-const DELETED: &[Column<Outcome<api::Purged>>] = &[
-    column("ID", |it, _| cell::plain(&it.id)),
-    column("DELETED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.purged))),
-];
-
 impl Entity {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let hub = &global.hub;
         match self {
             Self::List(list) => list.run(global).await,
             Self::Restore(restore) => restore.run("@", global).await,
-            Self::Show { id, local } => {
-                let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
+            Self::Show(show) => {
+                let entity = Client::of(global).send(show.request()).await?;
                 hint_age(entity.as_of.as_ref(), global);
                 output::show(&entity, FIELDS, global)
             }
-            Self::Signal(Signal { id, operation, data, mut at, queue }) => {
+            Self::Signal(Signal { id, operation, data, mut query, queue }) => {
                 let data = data.as_deref().map(value).transpose()?;
-                super::relative_times::fix([&mut at], global).await?;
-                let request =
-                    api::signal_entity(hub, &id, &operation, &api::SignalQuery { at }, data.as_deref());
+                super::relative_times::fix([&mut query.at], global).await?;
+                let request = api::signal_entity(hub, &id, &operation, &query, data.as_deref());
                 let done =
                     batch::write(&Client::of(global), queue.apply(request), |it| it.id.clone(), global)
                         .await?;
                 output::show_rows(&Document::list("entities", vec![done]), CHANGED, global)
             }
+            Self::Call(call) => call.run(global).await,
             Self::Signals { id } => signals(&id, global).await,
             Self::Stop { ids, consent } => {
                 let ids = batch::entity_ids(ids)?;
-                consent.check(&format!("stop {}, cancelling all scheduled signals", ids.join(", ")))?;
+                let question = format!("stop {}, cancelling all scheduled signals", ids.join(", "));
                 let stop = async |id: &str| api::stop_entity(hub, id).or_queue(false);
-                batch::each(&ids, stop, "entities", CHANGED, global).await
+                let apply = async || batch::each(&ids, stop, "entities", CHANGED, global).await;
+                driver::confirm_and(consent, question, global, apply).await
             }
             Self::Resume { ids } => {
                 let resume = async |id: &str| api::resume_entity(hub, id).or_queue(false);
                 batch::each(&batch::entity_ids(ids)?, resume, "entities", CHANGED, global).await
             }
-            Self::Unlock { id, holder, consent } => {
-                consent.check(&format!("unlock {id:?} without notifying {holder:?}"))?;
-                let query = api::UnlockQuery { holder };
-                let unlock = async |id: &str| api::unlock_entity(hub, id, &query).or_queue(false);
-                batch::each(&[id], unlock, "entities", CHANGED, global).await
+            Self::Unlock(Confirmed { op, consent }) => {
+                let question = format!("unlock {:?} without notifying {:?}", op.id, op.query.holder);
+                let (ids, unlock) = ([op.id.clone()], async |_: &str| op.request().or_queue(false));
+                let apply = async || batch::each(&ids, unlock, "entities", CHANGED, global).await;
+                driver::confirm_and(consent, question, global, apply).await
             }
-            Self::Delete { ids, consent } => {
-                let ids = batch::entity_ids(ids)?;
-                consent.check(&format!(
-                    "delete the state of {}, and any pending operations if stopped",
-                    ids.join(", ")
-                ))?;
-                let delete = async |id: &str| api::delete_entity(hub, id).or_queue(false);
-                batch::each(&ids, delete, "entities", DELETED, global).await
-            }
+            Self::Delete(delete) => delete.run(global).await,
         }
     }
 }
@@ -243,24 +201,14 @@ async fn signals(id: &str, global: &Global) -> Result<Exit, Failed> {
 
 impl List {
     async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all, local } =
-            self;
-        let prefix = name.map(|name| format!("@{}@", name.to_ascii_lowercase())).or(prefix);
-        let filter = api::EntityQuery {
-            prefix,
-            modified_from,
-            modified_before,
-            stuck,
-            locked,
-            values,
-            ..Default::default()
-        };
+        let Self { name, mut filter, limit, all, local } = self;
+        filter.prefix = name.map(|name| format!("@{}@", name.to_ascii_lowercase())).or(filter.prefix);
         let request = |api::PageQuery { limit, cursor }| {
             local
                 .apply(api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() }))
         };
         let list = pages::read(pages::limit(limit, all, global), request, global).await?;
-        output::show_rows(&list, &if locked { LOCKS.to_vec() } else { columns(values) }, global)
+        output::show_rows(&list, &if filter.locked { LOCKS.to_vec() } else { columns(filter.values) }, global)
     }
 }
 

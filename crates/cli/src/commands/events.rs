@@ -1,14 +1,14 @@
 //! `outlast events`: the lifecycle event feed, subscriptions and dead letters.
-//!
-//! Subscriptions are created in the node's configuration (`[events.NAME]`).
 
+use api::Operation as _;
 use clap::Subcommand;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::pages;
-use crate::args::Global;
+use crate::args::{Confirmed, Global, Op};
 use crate::client::Client;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column, id_column, wide};
 
@@ -16,35 +16,28 @@ use crate::output::{self, Column, cell, column, id_column, wide};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Events {
     /// List the task hub's lifecycle events
-    List {
-        /// Continue from the `next` cursor of an earlier page
-        #[arg(long)]
-        after: Option<String>,
-        /// Maximum number of events [default: 100; all with -o ids or -o jsonl]
-        #[arg(long)]
-        limit: Option<usize>,
+    List(Op<api::ListEvents>),
+    /// Post the task hub's events to a webhook, or replace a subscription
+    Subscribe {
+        #[command(flatten)]
+        op: Op<api::Subscribe>,
+        /// Send a header whose value is in a file within each node's `events.secrets_dir`. Repeatable
+        #[arg(long = "header-file", value_name = "HEADER=NAME", value_parser = header_file)]
+        header_files: Vec<(String, String)>,
     },
+    /// Remove a subscription, with its backlog and dead letters
+    Unsubscribe(Confirmed<api::Unsubscribe>),
     /// List subscriptions and their delivery progress
     Subscriptions,
     /// List events that could not be delivered to a subscription
-    #[command(alias = "dead")]
-    DeadLetters {
-        /// Subscription name
-        subscription: String,
-        /// Continue from the `next` cursor of an earlier page
-        #[arg(long)]
-        cursor: Option<String>,
-        /// Maximum number of events [default: 100; all with -o ids or -o jsonl]
-        #[arg(long)]
-        limit: Option<usize>,
-    },
+    DeadLetters(Op<api::ListDeadLetters>),
     /// Resend dead letters
-    Resend {
-        /// Subscription name
-        subscription: String,
-        /// Event ids [default: all]
-        ids: Vec<String>,
-    },
+    Resend(Op<api::ResendEvents>),
+}
+
+fn header_file(text: &str) -> Result<(String, String), &'static str> {
+    let (header, file) = text.split_once('=').ok_or("expected a header name, `=` and a file name")?;
+    Ok((header.to_owned(), file.to_owned()))
 }
 
 /// The attributes of a CloudEvents envelope that tables show.
@@ -89,6 +82,10 @@ const SUBSCRIPTIONS: &[Column<api::SubscriptionStatus>] = &[
     column("BACKLOG", |it, _| cell::plain(&it.waiting)),
     column("DEAD LETTERS", |it, _| cell::plain(&it.dead)),
     column("MISSED", |it, _| cell::plain(&it.missed)),
+    column("URL", |it, _| cell::plain(&it.definition.as_ref().map(|it| &it.url))),
+    wide("SET ON", |it, _| if it.definition.is_some() { "hub" } else { "node" }.to_owned()),
+    wide("TYPES", |it, _| cell::list(it.definition.iter().flat_map(|it| &it.types))),
+    wide("SECRET FILE", |it, _| cell::plain(&it.definition.as_ref().map(|it| &it.secret_file))),
 ];
 
 const LETTERS: &[Column<api::DeadLetter>] = &[
@@ -101,13 +98,26 @@ const LETTERS: &[Column<api::DeadLetter>] = &[
     wide("RESENDING", |it, _| cell::plain(&it.again)),
 ];
 
+async fn remove(
+    Confirmed { op, consent }: Confirmed<api::Unsubscribe>,
+    global: &Global,
+) -> Result<Exit, Failed> {
+    let subject = format!("subscription {} of task hub {}", cell::plain(&op.name), cell::plain(&op.hub));
+    let show = async |_| {
+        output::print_done(&json!({ "schema": api::SCHEMA, "changed": true }), global)?;
+        global.hint(&format!("removed {subject}"));
+        Ok(Exit::Done)
+    };
+    let question = format!("remove {subject}, with its backlog and dead letters");
+    driver::send(op.request()).confirm(consent, question).then(global, show).await
+}
+
 impl Events {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
-        let hub = &global.hub;
         match self {
-            Self::List { mut after, limit } => loop {
-                let list = client.send(api::list_events(hub, &api::EventQuery { after, limit })).await?;
+            Self::List(mut op) => loop {
+                let (limit, list) = (op.query.limit, client.send(op.request()).await?);
                 let events: Vec<CloudEvent> = list.events.iter().map(CloudEvent::of).collect();
                 output::show_list(&list, "events", &events, EVENTS, global)?;
                 // The feed has a cursor even at its end.
@@ -121,24 +131,32 @@ impl Events {
                     ));
                     break;
                 }
-                after = Some(list.value.next);
+                op.query.after = Some(list.value.next);
             },
+            Self::Subscribe { mut op, header_files } => {
+                op.body.header_files.extend(header_files);
+                let done = client.send(op.request()).await?;
+                output::print_done(&done.json, global)?;
+                let state =
+                    if done.active { "is active" } else { "starts once the hub is thawed and available" };
+                global.hint(&format!("subscription {} of task hub {} {state}", op.name, op.hub));
+            }
+            Self::Unsubscribe(unsubscribe) => return remove(unsubscribe, global).await,
             Self::Subscriptions => {
-                let list = client.send(api::list_subscriptions(hub)).await?;
+                let list = client.send(api::list_subscriptions(&global.hub)).await?;
                 output::show_list(&list, "subscriptions", &list.subscriptions, SUBSCRIPTIONS, global)?;
             }
-            Self::DeadLetters { subscription, mut cursor, limit } => loop {
-                let query = api::DeadLetterQuery { subscription: subscription.clone(), cursor, limit };
-                let list = client.send(api::list_dead_letters(hub, &query)).await?;
+            Self::DeadLetters(mut op) => loop {
+                let list = client.send(op.request()).await?;
                 output::show_list(&list, "letters", &list.letters, LETTERS, global)?;
-                cursor = list.value.next;
-                if cursor.is_none() || !pages::lists_all(limit, global) {
-                    pages::hint_cursor(cursor.as_deref(), global);
+                op.query.cursor = list.value.next;
+                if op.query.cursor.is_none() || !pages::lists_all(op.query.limit, global) {
+                    pages::hint_cursor(op.query.cursor.as_deref(), global);
                     break;
                 }
             },
-            Self::Resend { subscription, ids } => {
-                let done = client.send(api::resend_events(hub, &api::Resend { subscription, ids })).await?;
+            Self::Resend(op) => {
+                let done = client.send(op.request()).await?;
                 output::print_done(&done.json, global)?;
                 global.hint(if done.changed { "resending the dead letters" } else { "nothing to resend" });
             }

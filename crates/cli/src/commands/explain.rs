@@ -63,7 +63,7 @@ fn one(code: &'static Code, style: &FormatOptions) -> String {
     document.annotate("schema", 1);
     match style.form {
         Form::Table | Form::Wide => code.explain(),
-        Form::Json | Form::Jsonl | Form::Ids => output::format_item(&document, COLUMNS, style),
+        Form::Json | Form::Jsonl | Form::Csv | Form::Ids => output::format_item(&document, COLUMNS, style),
     }
 }
 

@@ -1,17 +1,13 @@
 //! `outlast fault`: starts, lists and stops injected faults.
 
-use std::time::Duration;
-
 use api::{FaultKind, FaultState, NewFault};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::consent::Consent;
-use super::hint_dry_run;
 use super::recovery::recover::Recover;
 use crate::args::Global;
-use crate::args::duration::{self, HOUR};
 use crate::client::Client;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -37,80 +33,16 @@ pub(crate) enum Fault {
     },
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Kind {
-    /// Crash and restart --node. With --for, it stays disconnected that long
-    RestartNode,
-    /// Kill one instance of --service, or the one on --node
-    RestartService,
-    /// Close the hub's replicas on --node
-    PauseReplica,
-    /// Move the hub's leaders to other replicas, or to --node
-    MoveLeader,
-    /// Disconnect --node from all other nodes, or from --peer
-    CutLinks,
-    /// Fail the uploads of --hub, or all object store access
-    BlockArchive,
-    /// Close most replicas of the hub's partitions
-    QuorumLoss,
-    /// Destroy most replicas, and recover from the rest. Needs a verified backup
-    PartialDataLoss,
-    /// Destroy all replicas, and recover from the verified backup
-    FullDataLoss,
-}
-
-impl From<Kind> for FaultKind {
-    fn from(kind: Kind) -> Self {
-        match kind {
-            Kind::RestartNode => Self::RestartNode,
-            Kind::RestartService => Self::RestartService,
-            Kind::PauseReplica => Self::PauseReplica,
-            Kind::MoveLeader => Self::MoveLeader,
-            Kind::CutLinks => Self::CutLinks,
-            Kind::BlockArchive => Self::BlockArchive,
-            Kind::QuorumLoss => Self::QuorumLoss,
-            Kind::PartialDataLoss => Self::PartialDataLoss,
-            Kind::FullDataLoss => Self::FullDataLoss,
-        }
-    }
-}
-
 /// Arguments of `outlast fault start`.
 #[derive(Debug, Args)]
 pub(crate) struct Start {
-    /// The fault
-    #[arg(value_parser = crate::args::variant::<Kind>())]
-    kind: Kind,
-    /// Target node; may be repeated
-    #[arg(long, value_name = "NODE", value_delimiter = ',')]
-    node: Vec<String>,
-    /// The other end of the links to cut; may be repeated
-    #[arg(long, value_name = "NODE", value_delimiter = ',')]
-    peer: Vec<String>,
-    /// One partition of the hub [default: all]
-    #[arg(long, value_name = "NUMBER")]
-    partition: Option<u32>,
-    /// Hosted service
-    #[arg(long, value_name = "NAME")]
-    service: Option<String>,
-    /// How long it lasts, at most 1h [default: 0 for a restart, 10m for data loss, otherwise 1m]
-    #[arg(long = "for", value_name = "DURATION", value_parser = fault_duration)]
-    duration: Option<Duration>,
+    #[command(flatten)]
+    fault: NewFault,
     /// For data loss: leave the recovery to you. If the fault ends first, the replicas return
     #[arg(long)]
     no_recover: bool,
-    /// Inject it even if a partition or the catalog would lose its quorum
-    #[arg(long)]
-    force: bool,
-    /// Check the request without changing anything
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
     consent: Consent,
-}
-
-fn fault_duration(text: &str) -> Result<Duration, String> {
-    duration::parse_within(text, 0..=HOUR).map_err(|why| format!("{why}; a fault lasts at most 1h"))
 }
 
 const COLUMNS: &[Column<api::Fault>] = &[
@@ -129,7 +61,13 @@ impl Fault {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         match self {
-            Self::Start(start) => Box::pin(start.run(&client, global)).await,
+            Self::Start(mut start) => {
+                let kind = start.fault.kind;
+                let needs_hub =
+                    kind.breaks_quorum() || matches!(kind, FaultKind::PauseReplica | FaultKind::MoveLeader);
+                start.fault.hub = (needs_hub || global.is_hub_typed).then(|| global.hub.clone());
+                driver::run(&start, start.fault.dry_run, start.consent, global).await
+            }
             Self::List { all } => output::show_rows(&list(&client, all, global).await?, COLUMNS, global),
             Self::Stop { mut ids, all } => {
                 if all {
@@ -165,36 +103,39 @@ async fn list(
     Ok(rows)
 }
 
-impl Start {
-    async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let kind = FaultKind::from(self.kind);
-        let needs_hub =
-            kind.breaks_quorum() || matches!(kind, FaultKind::PauseReplica | FaultKind::MoveLeader);
-        let request = NewFault {
-            kind,
-            nodes: self.node,
-            peers: self.peer,
-            hub: (needs_hub || global.is_hub_typed).then(|| global.hub.clone()),
-            partition: self.partition,
-            service: self.service,
-            seconds: self.duration.and_then(|it| u32::try_from(it.as_millis().div_ceil(1_000)).ok()),
-            drill: None,
-            force: self.force,
-            dry_run: true,
-        };
-        if self.dry_run || kind.breaks_quorum() || self.force {
-            let planned = client.dry_if(true).send(api::start_fault(&request)).await?;
-            let what = format!("induce {kind} of {}", cell::plain(&planned.target));
-            hint_dry_run(self.dry_run, global);
-            match (self.dry_run, kind.loses_data()) {
-                (true, _) => return output::show(&planned, COLUMNS, global),
-                (false, true) => self.consent.check(&what)?,
-                (false, false) => self.consent.check_at_terminal(&what)?,
-            }
+impl Change for Start {
+    /// The fault as it would be, unless it needs no review.
+    type Plan = Option<Document<api::Fault>>;
+    type Started = Document<api::Fault>;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        let NewFault { kind, force, dry_run, .. } = self.fault;
+        if !(dry_run || kind.breaks_quorum() || force) {
+            return Ok(None);
         }
-        let fault = client.send(api::start_fault(&NewFault { dry_run: false, ..request })).await?;
-        let id = fault.id;
-        if !kind.loses_data() || self.no_recover {
+        Client::of(global)
+            .send(api::start_fault(&NewFault { dry_run: true, ..self.fault.clone() }))
+            .await
+            .map(Some)
+    }
+
+    async fn report(&self, plan: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        plan.map_or(Ok(Exit::Done), |fault| output::show(&fault, COLUMNS, global))
+    }
+
+    fn review(&self, plan: &Self::Plan, _: &Global) -> Result<Review, Failed> {
+        let (Some(fault), kind) = (plan, self.fault.kind) else { return Ok(Review::Proceed) };
+        let question = format!("induce {kind} of {}", cell::plain(&fault.target));
+        Ok(if kind.loses_data() { Review::Confirm(question) } else { Review::ConfirmAtTerminal(question) })
+    }
+
+    async fn apply(&self, _: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        Client::of(global).send(api::start_fault(&self.fault)).await
+    }
+
+    async fn follow(&self, fault: Self::Started, global: &Global) -> Result<Exit, Failed> {
+        let (client, id) = (Client::of(global), fault.id);
+        if !self.fault.kind.loses_data() || self.no_recover {
             if fault.state == FaultState::Active {
                 global.hint(&format!("to end it early: outlast fault stop {id}"));
             }
@@ -203,9 +144,10 @@ impl Start {
         let recovered = async {
             let all = client.send(api::list_partitions(&global.hub)).await?;
             let partitions = self
+                .fault
                 .partition
                 .map_or_else(|| all.partitions.iter().map(|it| it.partition).collect(), |it| vec![it]);
-            Box::pin(Recover::new(global.hub.clone(), partitions, self.consent).run(global)).await
+            Recover::new(global.hub.clone(), partitions, self.consent).run(global).await
         };
         let recovered = recovered.await.map_err(|failed| failed.after_change(format!("fault {id} is active; `outlast fault stop {id}` brings back the replicas that no recovery has sealed")))?;
         // The replicas are sealed, so the fault has no effect any more, and it expires anyway.

@@ -2,10 +2,10 @@
 //!
 //! `status` covers a single node.
 
-use clap::builder::RangedI64ValueParser;
-use clap::{Args, Subcommand};
+use api::Operation as _;
+use clap::Subcommand;
 
-use crate::args::{Form, Global, choice};
+use crate::args::{Form, Global, Op};
 use crate::client::Client;
 use crate::commands::node::hint_cached;
 use crate::failed::{Exit, Failed};
@@ -16,68 +16,11 @@ use crate::output::{self, Column, Document, FormatOptions, cell, column, id_colu
 pub(crate) enum Health {
     /// Show the health of the cluster, nodes, task hubs and partitions. Exits with 8 if the cluster is in
     /// error
-    Show(Policy),
+    Show(Op<api::ShowHealth>),
     /// Submit a health report
-    Report {
-        #[command(flatten)]
-        name: Name,
-        /// Health state
-        #[arg(value_parser = choice::<api::HealthState>(&["ok", "warning", "error"]))]
-        health: api::HealthState,
-        /// One-line description
-        description: Option<String>,
-        /// Lifetime of the report. Unless renewed, it then becomes an error
-        #[arg(long, value_name = "DURATION", default_value = "5m")]
-        ttl: String,
-        /// Remove the report when it expires, instead of turning it into an error
-        #[arg(long)]
-        remove_when_expired: bool,
-        /// Sequence number. A report with a lower number than the previous one is rejected
-        #[arg(long, value_name = "NUMBER")]
-        sequence: Option<u32>,
-    },
+    Report(Op<api::ReportHealth>),
     /// Withdraw a health report
-    Withdraw(Name),
-}
-
-/// Thresholds for aggregating health.
-#[derive(Debug, Args)]
-pub(crate) struct Policy {
-    /// Treat warnings as errors
-    #[arg(long)]
-    warning_is_error: bool,
-    /// Percentage of nodes (rounded up) that may be in error before the cluster is
-    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = percent())]
-    unhealthy_nodes: u8,
-    /// Percentage of task hubs that may be in error before the cluster is
-    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = percent())]
-    unhealthy_hubs: u8,
-    /// Percentage of a task hub's partitions that may be in error before the hub is
-    #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = percent())]
-    unhealthy_partitions: u8,
-}
-
-fn percent() -> RangedI64ValueParser<u8> {
-    clap::value_parser!(u8).range(..=100)
-}
-
-/// The key of a report.
-#[derive(Debug, Args)]
-pub(crate) struct Name {
-    /// cluster, catalog, node/NAME, hub/NAME or hub/NAME/PARTITION
-    subject: String,
-    /// Name of the reporting watchdog
-    #[arg(long, value_name = "NAME")]
-    source: String,
-    /// Aspect of the subject, such as disk
-    #[arg(long, value_name = "NAME")]
-    property: String,
-}
-
-impl Name {
-    fn query(self) -> api::HealthReportQuery {
-        api::HealthReportQuery { subject: self.subject, source: self.source, property: self.property }
-    }
+    Withdraw(Op<api::WithdrawReport>),
 }
 
 const COLUMNS: &[Column<api::SubjectHealth>] = &[
@@ -116,18 +59,15 @@ impl Health {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         let (key, hint) = match self {
-            Self::Show(policy) => return show(&client, policy, global).await,
-            Self::Report { name, health, description, ttl, remove_when_expired, sequence } => {
-                let (key, description) = (name.query(), description.unwrap_or_default());
-                let report = api::NewHealthReport { health, ttl, description, remove_when_expired, sequence };
-                client.send(api::report_health(&key, &report)).await?;
-                let expiry = if remove_when_expired { "is removed" } else { "becomes an error" };
-                (key, format!("report submitted; unless renewed, it {expiry} after {}", report.ttl))
+            Self::Show(op) => return show(&client.send(op.request()).await?, global),
+            Self::Report(Op(op)) => {
+                client.send(op.request()).await?;
+                let expiry = if op.body.remove_when_expired { "is removed" } else { "becomes an error" };
+                (op.query, format!("report submitted; unless renewed, it {expiry} after {}", op.body.ttl))
             }
-            Self::Withdraw(name) => {
-                let key = name.query();
-                client.send(api::withdraw_report(&key)).await?;
-                (key, "report withdrawn".to_owned())
+            Self::Withdraw(Op(op)) => {
+                client.send(op.request()).await?;
+                (op.query, "report withdrawn".to_owned())
             }
         };
         let mut done = Document::new(key);
@@ -138,10 +78,7 @@ impl Health {
     }
 }
 
-async fn show(client: &Client, policy: Policy, global: &Global) -> Result<Exit, Failed> {
-    let Policy { warning_is_error, unhealthy_nodes, unhealthy_hubs, unhealthy_partitions } = policy;
-    let query = api::HealthQuery { warning_is_error, unhealthy_nodes, unhealthy_hubs, unhealthy_partitions };
-    let cluster = client.send(api::show_health(&query)).await?;
+fn show(cluster: &Document<api::ClusterHealth>, global: &Global) -> Result<Exit, Failed> {
     let mut subjects = cluster.items("subjects", &cluster.subjects);
     if global.output == Form::Table {
         // There may be thousands of healthy partitions.

@@ -1,6 +1,6 @@
 //! Asks the server for the letter case of the hubs that a command names.
 //!
-//! Without an answer, as from an older server, a name is used as typed.
+//! Without an answer, a name is used as typed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use runtime::observe::codes;
 
 use crate::args::{Cli, Global, Invocation};
-use crate::client::Client;
+use crate::client::{Client, without_wait};
 use crate::failed::{Exit, Failed};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,7 +68,7 @@ async fn other_spelling(client: &Client, typed: &str, store: Option<&api::Archiv
     }
     let Some(store) = store else { return Some(name) };
     // The backup of a removed hub is an exact match too. Restoring it must not replace a live hub of a similar name.
-    let has_no_backup = match client.send(api::list_archives(typed, store)).await {
+    let has_no_backup = match client.send(without_wait(api::list_archives(typed, store))).await {
         Ok(list) => list.archives.is_empty(),
         Err(failed) => {
             failed.exit() == Exit::NotFound || failed.is(&codes::BACKUP_DISABLED) || failed.is(&codes::DENIED)

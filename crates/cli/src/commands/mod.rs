@@ -1,9 +1,10 @@
 //! One module per command: its arguments, its API calls and its table columns.
 //!
-//! `client` sends the requests, `output` formats the results and `failed` reports errors.
+//! `driver` runs the changes, `client` sends the requests, `output` formats the results and `failed` reports errors.
 
 pub(crate) mod access;
 mod apply;
+mod backlog;
 pub(crate) mod backup;
 mod batch;
 pub(crate) mod chaos;
@@ -14,13 +15,15 @@ mod cluster_recover;
 pub(crate) mod collections;
 pub(crate) mod completions;
 pub(crate) mod config;
-pub(crate) mod consent;
 pub(crate) mod debug;
 pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod doctor;
 pub(crate) mod drill;
 pub(crate) mod entity;
+mod entity_call;
+mod entity_delete;
+mod erase;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod fault;
@@ -39,10 +42,13 @@ mod plan;
 pub(crate) mod recovery;
 mod relative_times;
 mod restore;
+mod retention;
+mod runnable;
 pub(crate) mod schedule;
 pub(crate) mod serve;
 pub(crate) mod service;
 pub(crate) mod status;
+pub(crate) mod transfer;
 pub(crate) mod upgrade;
 
 use std::future::Future;
@@ -112,11 +118,11 @@ fn works_here(command: &Command) -> bool {
     )
 }
 
-/// Marks the output of a dry run, which otherwise looks like that of the real change.
-fn hint_dry_run(dry_run: bool, global: &Global) {
-    if dry_run {
-        global.hint("dry run: nothing was changed");
-    }
+/// Reports a change whose response is empty: its target in JSON, and a hint.
+fn done(name: &str, hint: &str, global: &Global) -> Result<Exit, Failed> {
+    crate::output::print_done(&serde_json::json!({ "schema": api::SCHEMA, "name": name }), global)?;
+    global.hint(hint);
+    Ok(Exit::Done)
 }
 
 /// Runs a client command that handles Ctrl-C itself, with [`stop_requested`].

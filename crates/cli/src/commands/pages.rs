@@ -8,7 +8,7 @@ use super::instance::local::hint_age;
 use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::failed::Failed;
-use crate::output::Document;
+use crate::output::{self, Document, cell};
 
 /// The largest page that the server returns.
 const PAGE_MAX: usize = 1000;
@@ -17,7 +17,7 @@ pub(crate) const LIMIT_DEFAULT: usize = 100;
 
 /// Whether a list continues to its end. The formats for pipes cannot show that there is more, so only `--limit` cuts them.
 pub(crate) fn lists_all<T>(limit: Option<T>, global: &Global) -> bool {
-    matches!((limit, global.output), (None, Form::Ids | Form::Jsonl))
+    matches!((limit, global.output), (None, Form::Ids | Form::Jsonl | Form::Csv))
 }
 
 /// The most items that `--limit` and `--all` ask for.
@@ -47,6 +47,28 @@ pub(crate) trait Page: DeserializeOwned {
 
     /// The items, the next cursor, and the age of a stale read.
     fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>);
+    /// What `--where` has examined.
+    fn scan(&self) -> Option<api::Scan> {
+        None
+    }
+}
+
+/// Adds a page's scan to the total, and shows the progress of a search that goes on.
+pub(crate) fn add_scan(
+    total: &mut Option<api::Scan>,
+    page: Option<api::Scan>,
+    goes_on: bool,
+    global: &Global,
+) {
+    api::Scan::add(total, page);
+    match total {
+        Some(total) if goes_on => global.hint(&format!("examined {} so far", total.examined)),
+        // A JSON document has the scan itself.
+        Some(total) if !global.quiet || global.output != Form::Json => {
+            total.warning().iter().for_each(|it| output::note(&cell::plain(it)));
+        }
+        Some(_) | None => {}
+    }
 }
 
 impl Page for api::InstanceList {
@@ -56,6 +78,9 @@ impl Page for api::InstanceList {
     fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
         (&self.instances, self.next.as_deref(), self.as_of.as_ref())
     }
+    fn scan(&self) -> Option<api::Scan> {
+        self.scan.clone()
+    }
 }
 
 impl Page for api::EntityList {
@@ -64,6 +89,9 @@ impl Page for api::EntityList {
 
     fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
         (&self.entities, self.next.as_deref(), self.as_of.as_ref())
+    }
+    fn scan(&self) -> Option<api::Scan> {
+        self.scan.clone()
     }
 }
 
@@ -84,7 +112,7 @@ pub(crate) async fn read<P: Page>(
     global: &Global,
 ) -> Result<Document<Vec<Document<P::Item>>>, Failed> {
     let client = Client::of(global);
-    let (mut items, mut cursor) = (Vec::new(), None);
+    let (mut items, mut cursor, mut scan) = (Vec::new(), None, None);
     let mut stalest: Option<Document<api::AsOf>> = None;
     loop {
         let size = (limit - items.len()).clamp(1, PAGE_MAX);
@@ -94,7 +122,9 @@ pub(crate) async fn read<P: Page>(
         let as_of = as_of.map(|as_of| page.field("as_of", as_of));
         stalest = as_of.into_iter().chain(stalest).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
         cursor = next.map(str::to_owned);
-        if cursor.is_none() || items.len() >= limit {
+        let goes_on = cursor.is_some() && items.len() < limit;
+        add_scan(&mut scan, page.scan(), goes_on, global);
+        if !goes_on {
             break;
         }
     }
@@ -102,6 +132,9 @@ pub(crate) async fn read<P: Page>(
     if let Some(next) = cursor {
         global.hint(&format!("showing the first {limit}; use {} to see more", P::MORE));
         list.annotate("next", next);
+    }
+    if let Some(scan) = scan {
+        list.annotate("scan", Document::new(scan).json);
     }
     hint_age(stalest.as_deref(), global);
     if let Some(as_of) = stalest {

@@ -2,17 +2,17 @@
 //!
 //! `cluster plan` shows pending replica moves.
 
-use clap::{Args, Subcommand};
+use api::Operation as _;
+use clap::Subcommand;
 
-use crate::args::Global;
+use crate::args::{Confirmed, Global, Op};
 use crate::client::Client;
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
 use crate::commands::node::hint_cached;
 use crate::commands::recovery::recover::Recover;
-use crate::commands::recovery::replicas::{Dump, Restart};
+use crate::commands::recovery::replicas;
+use crate::driver;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, FormatOptions, cell, column, wide};
+use crate::output::{self, Column, Document, FormatOptions, cell, column, wide};
 
 /// Subcommands of `outlast partition`.
 #[derive(Debug, Subcommand)]
@@ -33,86 +33,28 @@ pub(crate) enum Partition {
     },
     /// Find the partition and leader of an instance, entity, schedule or singleton. Works without catalog
     /// quorum
-    Resolve(Resolve),
+    Resolve(Op<api::ResolvePartitions>),
     /// Show the Raft state, errors and last panic of each replica. Works without quorum
-    Dump(Dump),
+    Dump(Op<api::DumpPartition>),
     /// Close a replica and open it again from its disk. Works without quorum
-    Restart(Restart),
+    Restart(Confirmed<api::RestartReplica>),
     /// Transfer the leadership of a partition, and pin it for ten minutes
-    MoveLeader {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        /// Partition number, from 0
-        partition: u32,
-        /// Id or name of a node that has a replica
-        #[arg(long, value_name = "NODE")]
-        to: String,
-    },
+    MoveLeader(Op<api::MoveLeader>),
     /// Add a replica of a partition on another node
-    AddReplica {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        /// Partition number, from 0
-        partition: u32,
-        /// Id or name of the target node
-        #[arg(long = "node", alias = "on", value_name = "NODE")]
-        on: String,
-        /// Remove the replica on this node once the new one is a voter
-        #[arg(long, value_name = "NODE")]
-        instead_of: Option<String>,
-        /// Check for blockers without changing anything
-        #[arg(long)]
-        dry_run: bool,
-    },
+    AddReplica(Op<api::AddReplica>),
     /// Recover partitions that have permanently lost their quorum. May lose acknowledged writes
     Recover(Recover),
     /// Discard a replica and rebuild it from the others, on the same node or another
-    Rebuild {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        /// Partition number, from 0
-        partition: u32,
-        /// Id or name of the replica's node
-        #[arg(long = "node", alias = "on", value_name = "NODE")]
-        on: String,
-        /// Check for blockers without changing anything
-        #[arg(long)]
-        dry_run: bool,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Rebuild(Confirmed<api::RebuildReplica>),
 }
 
-/// Arguments of `outlast partition resolve`.
-#[derive(Debug, Args)]
-pub(crate) struct Resolve {
-    /// Task hub name
-    #[arg(value_name = "HUB")]
-    name: String,
-    /// Id or name to locate; it need not exist [default: all partitions]
-    id: Option<String>,
-    /// Locate this partition instead
-    #[arg(long, value_name = "NUMBER", conflicts_with = "id")]
-    partition: Option<u32>,
-    /// Node that was reported as leader but no longer leads. Waits briefly for a new leader
-    #[arg(long, alias = "not-at", value_name = "NODE")]
-    stale_leader: Option<String>,
-}
-
-impl Resolve {
-    async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let query = api::ResolveQuery { name: self.id, partition: self.partition, not_at: self.stale_leader };
-        let list = client.send(api::resolve(&self.name, &query)).await?;
-        output::show_list(&list, "partitions", &list.partitions, &COLUMNS[..LOCATION_COLUMNS], global)?;
-        global.hint(&format!(
-            "last contact with the catalog: {}",
-            cell::time(&list.as_of, &FormatOptions::of(global))
-        ));
-        Ok(Exit::Done)
-    }
+fn show_locations(list: &Document<api::ResolvedPartitions>, global: &Global) -> Result<Exit, Failed> {
+    output::show_list(list, "partitions", &list.partitions, &COLUMNS[..LOCATION_COLUMNS], global)?;
+    global.hint(&format!(
+        "last contact with the catalog: {}",
+        cell::time(&list.as_of, &FormatOptions::of(global))
+    ));
+    Ok(Exit::Done)
 }
 
 /// The number of leading columns that give a partition's location.
@@ -166,36 +108,31 @@ fn voters(partition: &api::Partition) -> String {
 impl Partition {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
-        let (request, dry_run) = match self {
+        let request = match self {
             Self::List { name } => return list(&client, name.as_ref().unwrap_or(&global.hub), global).await,
             Self::Show { name, partition: None } => return list(&client, &name, global).await,
-            Self::Show { name, partition: Some(partition) } => (api::show_partition(&name, partition), false),
-            Self::Resolve(resolve) => return resolve.run(&client, global).await,
+            Self::Show { name, partition: Some(partition) } => {
+                driver::send(api::show_partition(&name, partition))
+            }
+            Self::Resolve(op) => return show_locations(&client.send(op.request()).await?, global),
             Self::Recover(recover) => return recover.run(global).await,
-            Self::Dump(dump) => return dump.run(global).await,
-            Self::Restart(restart) => return restart.run(global).await,
-            Self::MoveLeader { name, partition, to } => {
-                (api::move_leader(&name, partition, &api::MoveLeaderQuery { to }), false)
-            }
-            Self::AddReplica { name, partition, on, instead_of, dry_run } => {
-                let query = api::AddReplicaQuery { on, instead_of, dry_run };
-                (api::add_replica(&name, partition, &query), dry_run)
-            }
-            Self::Rebuild { name, partition, on, dry_run, consent } => {
-                if !dry_run {
-                    let risk = "its data is deleted before the new replica has any";
-                    consent.check(&format!(
-                        "rebuild the replica of {name}/{partition} on node {on:?} ({risk})"
-                    ))?;
-                }
-                (api::rebuild_replica(&name, partition, &api::RebuildReplicaQuery { on, dry_run }), dry_run)
+            Self::Dump(op) => return replicas::show(&client.send(op.request()).await?, global),
+            Self::Restart(restart) => return replicas::restart(restart, global).await,
+            Self::MoveLeader(op) => driver::send(op.request()),
+            Self::AddReplica(op) => driver::send(op.request()),
+            Self::Rebuild(Confirmed { op, consent }) => {
+                let api::RebuildReplica { hub, partition, query } = &*op;
+                let risk = "its data is deleted before the new replica has any";
+                let question =
+                    format!("rebuild the replica of {hub}/{partition} on node {:?} ({risk})", query.on);
+                driver::send(op.request()).confirm(consent, question)
             }
         };
-        let partition = client.dry_if(dry_run).send(request).await?;
-        output::show(&partition, COLUMNS, global)?;
-        hint_cached(partition.cached_at.as_deref(), global);
-        hint_dry_run(dry_run, global);
-        Ok(Exit::Done)
+        let show = async |partition: Document<api::Partition>| {
+            output::show(&partition, COLUMNS, global)
+                .inspect(|_| hint_cached(partition.cached_at.as_deref(), global))
+        };
+        request.then(global, show).await
     }
 }
 

@@ -4,14 +4,15 @@
 
 use std::str::FromStr;
 
+use api::Operation as _;
 use clap::{Args, Subcommand};
 use runtime::observe::codes;
-use serde_json::json;
 
-use crate::args::Global;
+use crate::args::{Confirmed, Global, MaybeLocal, Op};
 use crate::client::Client;
-use crate::commands::consent::Consent;
-use crate::commands::instance::local::{Local, hint_age};
+use crate::commands::done;
+use crate::commands::instance::local::hint_age;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -30,48 +31,17 @@ pub(crate) enum Schedule {
     /// Update a schedule. Omitted options keep their values, and "" clears one
     Update(Spec),
     /// List the schedules of the task hub
-    List {
-        /// Continue from the `next` cursor of an earlier page
-        #[arg(long)]
-        cursor: Option<String>,
-        /// Maximum number of schedules [default: 100; all with -o ids or -o jsonl]
-        #[arg(long)]
-        limit: Option<usize>,
-        #[command(flatten)]
-        local: Local,
-    },
+    List(MaybeLocal<api::ListSchedules>),
     /// Show a schedule
-    Show {
-        /// Schedule name
-        name: String,
-        #[command(flatten)]
-        local: Local,
-    },
+    Show(MaybeLocal<api::ShowSchedule>),
     /// Pause a schedule
-    Pause {
-        /// Schedule name
-        name: String,
-        /// Reason to show with the schedule
-        #[arg(long)]
-        reason: Option<String>,
-    },
+    Pause(Op<api::PauseSchedule>),
     /// Resume a schedule from the current time
-    Resume {
-        /// Schedule name
-        name: String,
-    },
+    Resume(Op<api::ResumeSchedule>),
     /// Start an extra run now
-    Trigger {
-        /// Schedule name
-        name: String,
-    },
+    Trigger(Op<api::TriggerSchedule>),
     /// Delete a schedule. Instances that it started keep running
-    Delete {
-        /// Schedule name
-        name: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Delete(Confirmed<api::DeleteSchedule>),
 }
 
 /// What to start, and when.
@@ -242,30 +212,26 @@ impl Schedule {
                 return show_with_next_runs(&client.send(request).await?, global);
             }
             Self::Update(spec) => return show_with_next_runs(&spec.update(&client, hub).await?, global),
-            Self::Show { name, local } => local.apply(api::show_schedule(hub, &name)),
-            Self::Pause { name, reason } => api::pause_schedule(hub, &name, &api::Reason { reason }),
-            Self::Resume { name } => api::resume_schedule(hub, &name),
-            Self::List { mut cursor, limit, local } => loop {
-                let page = api::ScheduleQuery { cursor, limit };
-                let list = client.send(local.apply(api::list_schedules(hub, &page))).await?;
+            Self::Show(show) => show.request(),
+            Self::Pause(op) => op.request(),
+            Self::Resume(op) => op.request(),
+            Self::List(mut read) => loop {
+                let list = client.send(read.request()).await?;
                 hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "schedules", &list.schedules, COLUMNS, global)?;
-                cursor = list.value.next;
-                if cursor.is_none() || !super::pages::lists_all(limit, global) {
-                    super::pages::hint_cursor(cursor.as_deref(), global);
+                let page = &mut read.op.query;
+                page.cursor = list.value.next;
+                if page.cursor.is_none() || !super::pages::lists_all(page.limit, global) {
+                    super::pages::hint_cursor(page.cursor.as_deref(), global);
                     return Ok(Exit::Done);
                 }
             },
-            Self::Trigger { name } => {
-                let started = client.send(api::trigger_schedule(hub, &name)).await?;
-                return output::show(&started, TRIGGERED, global);
-            }
-            Self::Delete { name, consent } => {
-                consent.check(&format!("delete schedule {name:?}"))?;
-                client.send(api::delete_schedule(hub, &name)).await?;
-                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
-                global.hint(&format!("deleted schedule {name}; instances that it started keep running"));
-                return Ok(Exit::Done);
+            Self::Trigger(op) => return driver::send(op.request()).show(TRIGGERED, global).await,
+            Self::Delete(Confirmed { op, consent }) => {
+                let name = &op.name;
+                let hint = format!("deleted schedule {name}; instances that it started keep running");
+                let delete = driver::send(op.request()).confirm(consent, format!("delete schedule {name:?}"));
+                return delete.then(global, async |_| done(name, &hint, global)).await;
             }
         };
         let schedule = client.send(request).await?;
@@ -278,6 +244,7 @@ impl Schedule {
 mod tests {
     use clap::Parser;
     use serde_json::Value;
+    use serde_json::json;
 
     use super::*;
 

@@ -94,7 +94,8 @@ impl Serve {
     pub(crate) fn run(self, global: &Global, run_node: RunNode) -> Result<Exit, Failed> {
         let loader = config::loader(Profile::Serve, self.config.as_deref())?;
         let loader = self.location.apply_to(with_data(loader, self.data.as_ref()));
-        let loaded = config::load(loader)?;
+        let mut loaded = config::load(loader)?;
+        loaded.config.file = self.config;
         if self.join.join.is_none() && !self.standalone {
             let data = &loaded.config.node.data_dir;
             check_standalone(&Files::new(Platform::real().disk, data), &loaded.config)
@@ -123,7 +124,7 @@ fn is_witness_setting_ignored(config: &Config) -> Result<bool, Failed> {
     Ok(kept.is_none_or(|kept| kept.node == FIRST))
 }
 
-fn with_data(loader: Loader, data: Option<&PathBuf>) -> Loader {
+pub(super) fn with_data(loader: Loader, data: Option<&PathBuf>) -> Loader {
     match data {
         Some(data) => loader.flag("--data", "node.data_dir", &data.display().to_string()),
         None => loader,

@@ -35,7 +35,7 @@ fn text(status: &Document<api::NodeStatus>, style: &FormatOptions) -> String {
             format!("{}\n{hubs}{links}", head(status, style))
         }
         Form::Jsonl => format!("{}\n", status.json),
-        Form::Json | Form::Ids => list,
+        Form::Json | Form::Csv | Form::Ids => list,
     }
 }
 

@@ -21,13 +21,13 @@ use crate::failed::Failed;
 
 /// Orders per second.
 const RATE: u32 = 10;
-pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over\n  b restore   d destroy a hub   u lose a quorum   q verdict   ? help";
+pub(super) const HELP: &str = "  k kill a node  f a fault domain  r a region  c isolate  h hand over  ? help\n  a active-active  b restore  d destroy a hub  u lose a quorum  q verdict";
 pub(super) const MORE_HELP: &[&str] = &[
     "k   kill the node that leads the most partitions, until you press b",
-    "f   isolate a fault domain and kill its node, as in a power failure",
+    "c f isolate a fault domain; f also kills its node, as in a power failure",
     "r   isolate the region that owns the hub, and kill its nodes and its worker",
-    "c   isolate a fault domain from the network and leave its node running",
     "h   hand the hub over to the next region, whose worker continues the orders",
+    "a   switch between active-passive, where one region works, and active-active",
     "b   heal and restart everything; only one region may fail at a time",
     "d   destroy a second task hub, and restore it from its backup",
     "u   destroy most replicas of a second hub, and recover it from the last one",
@@ -70,6 +70,7 @@ async fn listen(scene: &mut Scene, dir: &Path) -> Result<(), Failed> {
         match key_action(key) {
             Some(KeyAction::Strike(fault)) => drop(scene.strike(fault).await?),
             Some(KeyAction::HandOver) => scene.hand_over().await,
+            Some(KeyAction::SwitchMode) => scene.switch_mode().await,
             Some(KeyAction::Heal) => scene.heal_all().await?,
             Some(KeyAction::Drill(kind)) => Box::pin(scene.drill(kind, dir)).await?,
             Some(KeyAction::Verdict) => break,
@@ -85,6 +86,7 @@ async fn listen(scene: &mut Scene, dir: &Path) -> Result<(), Failed> {
 enum KeyAction {
     Strike(Fault),
     HandOver,
+    SwitchMode,
     Heal,
     Drill(DrillKind),
     Verdict,
@@ -98,6 +100,7 @@ fn key_action(key: char) -> Option<KeyAction> {
         'r' => Some(KeyAction::Strike(Fault::Region)),
         'c' => Some(KeyAction::Strike(Fault::Cut)),
         'h' => Some(KeyAction::HandOver),
+        'a' => Some(KeyAction::SwitchMode),
         'b' => Some(KeyAction::Heal),
         'd' => Some(KeyAction::Drill(DrillKind::Restore)),
         'u' => Some(KeyAction::Drill(DrillKind::QuorumLoss)),
@@ -115,7 +118,7 @@ mod tests {
     fn only_the_keys_in_the_help_have_an_effect() {
         let offered: Vec<_> = HELP
             .lines()
-            .flat_map(|line| line.trim().split("   "))
+            .flat_map(|line| line.trim().split("  "))
             .map(|offer| offer.split_once(' ').unwrap())
             .collect();
         let actions: Vec<_> =
@@ -128,11 +131,12 @@ mod tests {
                 ("a region", KeyAction::Strike(Fault::Region)),
                 ("isolate", KeyAction::Strike(Fault::Cut)),
                 ("hand over", KeyAction::HandOver),
+                ("help", KeyAction::Help),
+                ("active-active", KeyAction::SwitchMode),
                 ("restore", KeyAction::Heal),
                 ("destroy a hub", KeyAction::Drill(DrillKind::Restore)),
                 ("lose a quorum", KeyAction::Drill(DrillKind::QuorumLoss)),
                 ("verdict", KeyAction::Verdict),
-                ("help", KeyAction::Help),
             ]
         );
         assert_eq!((0..=u8::MAX).map(char::from).filter_map(key_action).count(), actions.len());

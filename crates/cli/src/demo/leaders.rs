@@ -33,6 +33,7 @@ pub(super) struct PollResults {
     pub(super) lags: Vec<u64>,
     /// The region that owns the hub, and the lease epoch.
     pub(super) owner: Option<(String, u64)>,
+    pub(super) is_active_active: bool,
 }
 
 pub(super) type Leaders = watch::Receiver<PollResults>;
@@ -50,7 +51,10 @@ pub(super) fn follow(proxies: ClientEndpoints, places: Vec<Place>) -> Leaders {
                 });
             }
             if let Ok(Ok(lease)) = timeout(ANSWER_MAX, client.send(api::show_lease(HUB))).await {
-                sender.send_modify(|state| state.owner = Some((lease.owner.clone(), lease.epoch)));
+                sender.send_modify(|state| {
+                    state.owner = Some((lease.owner.clone(), lease.epoch));
+                    state.is_active_active = lease.ownership == api::HubOwnership::EverySite;
+                });
             }
             tokio::time::sleep(REFRESH_INTERVAL).await;
         }
@@ -79,7 +83,8 @@ fn lags(partitions: &[api::Partition], places: &[Place]) -> Vec<u64> {
 /// is first placed on the nodes that joined first.
 pub(super) async fn until_spread(proxies: &ClientEndpoints) -> bool {
     let spread = async {
-        while !proxies.api().send(api::show_cluster_plan()).await.is_ok_and(|plan| survives_any_loss(&plan)) {
+        let plan = api::show_cluster_plan(&api::ClusterPlanQuery::default());
+        while !proxies.api().send(plan.clone()).await.is_ok_and(|plan| survives_any_loss(&plan)) {
             tokio::time::sleep(AGAIN).await;
         }
     };
@@ -99,6 +104,21 @@ pub(super) async fn hand_over(proxies: &ClientEndpoints, to: &str) -> Result<Str
         .receipt
         .as_ref()
         .map_or_else(|| format!("the handover to {to} is in progress"), describe_receipt))
+}
+
+/// Lets the workers of one region or of all receive work, and returns a description of the new mode.
+pub(super) async fn set_ownership(
+    proxies: &ClientEndpoints,
+    mode: api::HubOwnership,
+) -> Result<&'static str, Failed> {
+    let policy = api::NewLeasePolicy { ownership: Some(mode), ..Default::default() };
+    proxies.api().send(api::set_lease_policy(HUB, &policy)).await?;
+    Ok(match mode {
+        api::HubOwnership::OneSite => {
+            "active-standby: one region works, and another takes over after a timeout"
+        }
+        api::HubOwnership::EverySite => "active-active: every region works, so no failover is awaited",
+    })
 }
 
 /// Hands the hub back to the region that lost it, as soon as nothing blocks that. False on timeout.

@@ -37,6 +37,7 @@ pub(super) struct Scene {
     pub(super) story: Arc<Story>,
     pub(super) world: order::Shared,
     pub(super) drilled: Vec<Drilled>,
+    ownership: api::HubOwnership,
     /// The failed region that owned the hub.
     home: Option<String>,
     /// Failbacks in progress. Each yields whether it succeeded.
@@ -73,6 +74,7 @@ impl Scene {
             story: event_log,
             world: order::Shared::default(),
             drilled: Vec::new(),
+            ownership: api::HubOwnership::OneSite,
             home: None,
             failbacks: JoinSet::new(),
             came: Failbacks::default(),
@@ -112,6 +114,21 @@ impl Scene {
         self.story.report(&message.unwrap_or_else(|why| format!("handover failed: {why}")));
     }
 
+    /// Switches between active-standby and active-active while orders run.
+    pub(super) async fn switch_mode(&mut self) {
+        let mode = match self.ownership {
+            api::HubOwnership::OneSite => api::HubOwnership::EverySite,
+            api::HubOwnership::EverySite => api::HubOwnership::OneSite,
+        };
+        match leaders::set_ownership(&self.endpoints, mode).await {
+            Ok(description) => {
+                self.ownership = mode;
+                self.story.report(description);
+            }
+            Err(failed) => self.story.report(&format!("the mode is unchanged: {}", failed.happened())),
+        }
+    }
+
     /// The hub's owner region at the last poll.
     fn owner(&self) -> Option<String> {
         self.leaders.borrow().owner.clone().map(|(owner, _)| owner)
@@ -134,10 +151,12 @@ impl Scene {
         let regions = regions(places.len());
         let owned = owner.as_ref().and_then(|owner| regions.iter().position(|region| region == owner));
         let hit = faults::choose(fault, places, &up, &self.leaders.borrow().leads, owned);
-        let Some(Hit { what, nodes, region }) = hit else {
+        let Some(Hit { mut what, nodes, region }) = hit else {
             self.story.report("no node is up; press b to restore them");
             return Ok(None);
         };
+        let is_shared = self.ownership == api::HubOwnership::EverySite;
+        what.extend(is_shared.then_some(" (active-active)"));
         let in_flight: Vec<u32> = self.book.read(|page| page.in_flight.iter().copied().collect());
         let left: Vec<usize> = up.into_iter().filter(|node| !nodes.contains(node)).collect();
         let outage = Outage {
@@ -158,7 +177,7 @@ impl Scene {
         }
         if let Some(region) = region {
             self.workers[region] = None;
-            self.home = self.home.take().or(owner.filter(|_| owned == Some(region)));
+            self.home = self.home.take().or(owner.filter(|_| !is_shared && owned == Some(region)));
         }
         self.story.report(&format!("{what}, with {} in flight", count(in_flight.len(), "order")));
         if left.is_empty() {
@@ -260,7 +279,8 @@ async fn report_owners(mut leaders: Leaders, event_log: Arc<Story>) {
         if owner.is_none() || owner == known {
             continue;
         }
-        if let (Some((region, epoch)), true) = (&owner, known.is_some()) {
+        if let (Some((region, epoch)), true) = (&owner, known.is_some() && !leaders.borrow().is_active_active)
+        {
             event_log.report(&format!("{region} owns the hub now, epoch {epoch}"));
         }
         known = owner;

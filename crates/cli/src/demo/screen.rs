@@ -101,6 +101,7 @@ impl Screen {
         let (leads, lag) = (together(&state.leads, &nodes), together(&state.lags, &nodes));
         let role = match state.owner {
             None => "-".to_owned(),
+            Some(_) if state.is_active_active => "ACTIVE".to_owned(),
             Some((owner, epoch)) if owner == names[region] || names.len() == 1 => {
                 format!("OWNER, epoch {epoch}")
             }
@@ -239,6 +240,7 @@ mod tests {
             leads: vec![1, 0, 0, 2, 1, 0, 0, 0, 2],
             lags: vec![0, 7, 1, 0, 0, 0, 0, 0, 0],
             owner: Some(("north".to_owned(), 2)),
+            is_active_active: false,
         };
         assert_eq!(
             screen(states, state).picture(DEFAULT_SIZE)[1..5],

@@ -25,8 +25,8 @@ const RATE_MIN: u32 = 10;
 const STEP_MAX: Duration = Duration::from_secs(60);
 /// Orders that must be in flight when a fault hits.
 const IN_FLIGHT: usize = 3;
-/// The faults injected into a cluster.
-const FAULTS: [Fault; 4] = [Fault::Workers, Fault::Node, Fault::Domain, Fault::Region];
+/// The faults injected into a cluster. The last repeats the one before it in active-active mode.
+const FAULTS: [Fault; 5] = [Fault::Workers, Fault::Node, Fault::Domain, Fault::Region, Fault::Region];
 
 pub(super) async fn play(plan: Plan, dir: &Path, event_log: Arc<Story>) -> Result<Verdict, Failed> {
     let faults: &[Fault] = if plan.nodes == 1 { &[Fault::Node; 2] } else { &FAULTS };
@@ -35,7 +35,10 @@ pub(super) async fn play(plan: Plan, dir: &Path, event_log: Arc<Story>) -> Resul
     let steps = u32::try_from(faults.len()).unwrap_or(0) + 1;
     let step = usize::try_from(plan.orders / steps).unwrap_or(0);
     let mut wanted = step;
-    for fault in faults {
+    for (number, fault) in (1..).zip(faults) {
+        if number == FAULTS.len() {
+            scene.switch_mode().await;
+        }
         let is_busy =
             scene.book.until(|page| page.findings.finished >= wanted && page.in_flight.len() >= IN_FLIGHT);
         drop(timeout(STEP_MAX, is_busy).await);
@@ -64,6 +67,6 @@ mod tests {
     #[test]
     fn every_scripted_fault_kills_and_only_power_loss_drops_packets() {
         let does = FAULTS.map(|fault| (fault.kills(), fault.silences()));
-        assert_eq!(does, [(true, false), (true, false), (true, true), (true, true)]);
+        assert_eq!(does, [(true, false), (true, false), (true, true), (true, true), (true, true)]);
     }
 }

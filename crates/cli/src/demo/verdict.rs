@@ -71,7 +71,7 @@ impl Verdict {
 
     pub(super) fn text(&self, form: Form) -> String {
         match form {
-            Form::Table | Form::Wide => self.table(),
+            Form::Table | Form::Wide | Form::Csv => self.table(),
             Form::Json | Form::Jsonl => self.lines(),
             Form::Ids => self.findings.all().map(|what| format!("{what}\n")).collect(),
         }

@@ -136,6 +136,23 @@ impl Cluster {
         }
     }
 
+    /// Waits until every node says where it listens. One that has just restarted may have no session yet.
+    async fn until_all_answer(&self, within: Duration) -> Result<Vec<FaultNode>, Failed> {
+        let began = Instant::now();
+        loop {
+            let nodes = self.send(api::list_faults()).await?.nodes;
+            let Some(silent) = nodes.iter().find(|it| it.enabled.is_none()) else { return Ok(nodes) };
+            if began.elapsed() >= within {
+                return Err(refused(format!(
+                    "node {} of the cluster at {} does not answer",
+                    silent.name, self.url
+                ))
+                .next("start it, or remove it with `outlast node remove`"));
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
     /// Checks the caller's roles and the cluster's health, and returns its nodes, the contacted one first.
     pub(super) async fn survey(&self, settle: Duration) -> Result<Vec<Member>, Failed> {
         if let Some(credential) = &self.client.send(api::show_session()).await?.credential
@@ -153,7 +170,7 @@ impl Cluster {
             .await
             .map_err(|errors| refused(format!("the cluster at {} is unhealthy: {errors}", self.url)))?;
         let (targets, nodes) =
-            (self.send(api::list_faults()).await?.nodes, self.send(api::list_nodes()).await?.nodes);
+            (self.until_all_answer(settle).await?, self.send(api::list_nodes()).await?.nodes);
         let mut members = Vec::new();
         for target in targets {
             let node = nodes.iter().find(|it| it.name == target.name).cloned().unwrap_or_default();

@@ -126,18 +126,14 @@ impl Plan {
                 self.warnings
                     .push(format!("task hub {name} has no backup, so the result does not apply to it"));
             }
-            if self.targets.is_empty() {
-                continue;
-            }
-            let lease = self.options.cluster.send(api::show_lease(name)).await?;
-            for (target, victims) in &self.targets {
-                let all = self.others.iter().chain([&self.contact]);
-                let survivors =
-                    Vec::from_iter(all.filter(|node| victims.iter().all(|it| it.name != node.name)));
-                if let Some(why) = real_hubs::stop_reason(hub, &lease, &survivors) {
-                    self.warnings.push(format!("task hub {name} would stop while {target} is down: {why}"));
-                    self.harmful.insert(target.clone());
-                }
+        }
+        for (target, victims) in &self.targets {
+            for api::HubPrediction { hub, outcome, reason } in
+                real_hubs::stopped_by(&self.options.cluster, victims).await?
+            {
+                let would = if outcome == api::HubOutcome::Unknown { "might" } else { "would" };
+                self.warnings.push(format!("task hub {hub} {would} stop while {target} is down: {reason}"));
+                self.harmful.insert(target.clone());
             }
         }
         Ok(())
@@ -155,7 +151,6 @@ impl Plan {
             for (name, members) in &domains {
                 match cluster
                     .client
-                    .dry_if(true)
                     .send(api::start_fault(&NewFault { dry_run: true, ..crash(members, 1) }))
                     .await
                 {

@@ -2,6 +2,7 @@
 //!
 //! Names and payloads come from users, so control characters are replaced before they reach a terminal.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
@@ -14,11 +15,25 @@ const NOTHING: &str = "-";
 /// Length limit for a payload when one object is shown: about one screen.
 const LETTERS_MAX: usize = 2_000;
 
+thread_local! {
+    /// Set by [`whole`]. Hundreds of columns call the functions below, and none of them should have to pass a format on.
+    static IS_WHOLE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Formats a cell for a file: nothing is cut or replaced, and an absent value is empty.
+pub(super) fn whole(format: impl FnOnce() -> String) -> String {
+    IS_WHOLE.set(true);
+    let text = format();
+    IS_WHOLE.set(false);
+    text
+}
+
 /// Strings without quotes, everything else as JSON.
 pub(crate) fn plain(value: &impl Serialize) -> String {
+    let nothing = if IS_WHOLE.get() { "" } else { NOTHING };
     match super::tolerant::to_value(value) {
-        Ok(Value::Null) => NOTHING.to_owned(),
-        Ok(Value::String(text)) if text.is_empty() => NOTHING.to_owned(),
+        Ok(Value::Null) => nothing.to_owned(),
+        Ok(Value::String(text)) if text.is_empty() => nothing.to_owned(),
         Ok(Value::String(text)) => visible(&text),
         Ok(other) => visible(&other.to_string()),
         // The `Unknown` variant of an API enum, which stands for a newer server's value.
@@ -39,7 +54,7 @@ pub(crate) fn pairs(map: &BTreeMap<String, String>) -> String {
 /// A value truncated to a column width.
 pub(crate) fn short(value: &impl Serialize, letters_max: usize) -> String {
     let text = plain(value);
-    if text.chars().count() <= letters_max {
+    if IS_WHOLE.get() || text.chars().count() <= letters_max {
         return text;
     }
     text.chars().take(letters_max.saturating_sub(1)).chain(['…']).collect()
@@ -48,7 +63,9 @@ pub(crate) fn short(value: &impl Serialize, letters_max: usize) -> String {
 /// A payload, truncated only if it would fill the screen.
 pub(crate) fn value(value: &impl Serialize) -> String {
     let text = plain(value);
-    let Some((cut, _)) = text.char_indices().nth(LETTERS_MAX) else { return text };
+    let Some((cut, _)) = text.char_indices().nth(LETTERS_MAX).filter(|_| !IS_WHOLE.get()) else {
+        return text;
+    };
     let (begin, bytes) = (text.get(..cut).unwrap_or_default(), text.len());
     format!("{begin}… ({bytes} bytes; use -o json for the full value)")
 }
@@ -79,7 +96,7 @@ fn age(seconds: i64) -> String {
 }
 
 fn visible(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
+    if IS_WHOLE.get() { text.to_owned() } else { text.replace(char::is_control, "\u{fffd}") }
 }
 
 /// Escapes the marks that reorder text on a screen, as JSON would. Ids may contain them, so cells keep them.
@@ -99,6 +116,12 @@ pub(crate) fn escape_marks(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_tells_a_dash_from_an_absent_value() {
+        assert_eq!([Some("-"), Some(""), None].map(|it| whole(|| plain(&it))), ["-", "", ""]);
+        assert_eq!(plain(&None::<&str>), "-");
+    }
 
     #[test]
     fn ages_have_one_unit() {

@@ -71,6 +71,7 @@ pub(crate) fn format_list<T>(
 ) -> String {
     match style.form {
         Form::Table | Form::Wide => table::rows(items, columns, style),
+        Form::Csv => table::csv(items.iter().map(|it| &it.value), columns),
         Form::Json => format!("{json:#}\n"),
         Form::Jsonl | Form::Ids => items.iter().map(|item| format_item(item, columns, style)).collect(),
     }
@@ -80,6 +81,7 @@ pub(crate) fn format_list<T>(
 pub(crate) fn format_item<T>(item: &Document<T>, columns: &[Column<T>], style: &FormatOptions) -> String {
     match style.form {
         Form::Table | Form::Wide => table::fields(&item.value, columns, style),
+        Form::Csv => table::csv([&item.value], columns),
         Form::Json => format!("{:#}\n", item.json),
         Form::Jsonl => format!("{}\n", item.json),
         Form::Ids => id_line(&item.value, columns, style),
@@ -131,16 +133,24 @@ pub(crate) fn print_done(json: &Value, global: &Global) -> Result<(), Failed> {
     match global.output {
         Form::Json => print(&format!("{json:#}\n")),
         Form::Jsonl => print(&format!("{json}\n")),
-        Form::Table | Form::Wide | Form::Ids => Ok(()),
+        Form::Table | Form::Wide | Form::Csv | Form::Ids => Ok(()),
     }
+}
+
+/// Prints a report that consists of several tables, or else its JSON.
+pub(crate) fn print_report(text: &str, json: &Value, global: &Global) -> Result<Exit, Failed> {
+    if global.output == Form::Csv {
+        return Err(Failed::usage("this report is not a table, so it has no CSV form").next("use -o json"));
+    }
+    if global.is_table() { print(text) } else { print_done(json, global) }.map(|()| Exit::Done)
 }
 
 /// Prints a token without a table around it, so that `$(outlast ...)` captures just the token.
 pub(crate) fn print_token(token: Option<&str>, json: &Value, global: &Global) -> Result<(), Failed> {
     match global.output {
         Form::Json | Form::Jsonl => print_done(json, global),
-        Form::Table | Form::Wide if token.is_none() => Ok(()),
-        Form::Table | Form::Wide | Form::Ids => print(&(cell::plain(&token) + "\n")),
+        Form::Table | Form::Wide | Form::Csv if token.is_none() => Ok(()),
+        Form::Table | Form::Wide | Form::Csv | Form::Ids => print(&(cell::plain(&token) + "\n")),
     }
 }
 
@@ -153,7 +163,10 @@ pub fn note(text: &str) {
 /// Writes to standard output. A pipe or file receives the exact text.
 pub(crate) fn print(text: &str) -> Result<(), Failed> {
     let mut out = std::io::stdout().lock();
-    let escaped = out.is_terminal().then(|| cell::escape_marks(text));
+    // Only CSV keeps the control characters of users' text.
+    let visible =
+        |text: &str| text.replace(|it: char| it.is_control() && !matches!(it, '\n' | '\t'), "\u{fffd}");
+    let escaped = out.is_terminal().then(|| cell::escape_marks(&visible(text)));
     match out.write_all(escaped.as_deref().unwrap_or(text).as_bytes()).and_then(|()| out.flush()) {
         // The reader has all it wants, as with `| head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),

@@ -5,7 +5,7 @@
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 
-use super::cell::escape_marks;
+use super::cell::{self, escape_marks};
 use super::{Column, Document, FormatOptions};
 use crate::args::Form;
 
@@ -27,6 +27,14 @@ pub(super) fn fields<T>(item: &T, columns: &[Column<T>], style: &FormatOptions) 
         table.add_row([column.title.to_lowercase(), escape_marks(&(column.cell)(item, style))]);
     }
     laid_out(&mut table)
+}
+
+/// CSV with a header, the columns of a wide table, whole values and UTC times.
+pub(super) fn csv<'a, T: 'a>(items: impl IntoIterator<Item = &'a T>, columns: &[Column<T>]) -> String {
+    let style = FormatOptions { form: Form::Wide, is_utc: true, now: None };
+    let columns = shown(columns, &style);
+    let row = |item| api::csv_line(columns.iter().map(|column| cell::whole(|| (column.cell)(item, &style))));
+    api::csv_line(columns.iter().map(|column| column.title)) + &String::from_iter(items.into_iter().map(row))
 }
 
 fn shown<'a, T>(columns: &'a [Column<T>], style: &FormatOptions) -> Vec<&'a Column<T>> {

@@ -7,7 +7,8 @@ mod repair;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use engine::catalog::{CLUSTER_VERSION, HubView, Mode, PlacementPolicy, PlacementView, ReplicaView, Survive};
+use engine::catalog::{HubView, Mode, PlacementPolicy, PlacementView, ReplicaView, Survive};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 use engine::time::Timestamp;
@@ -54,6 +55,7 @@ fn layout(holders: &[u64]) -> Layout {
         backup: Default::default(),
         former_locations: Vec::new(),
         origin: None,
+        key_partitions: 0,
     };
     let placements = vec![placement(0, &[2, 3, 4]), placement(1, holders)];
     Layout { nodes: (1..=4).map(node).collect(), hubs: vec![hub], placements, ..Layout::default() }
@@ -69,7 +71,7 @@ struct TestNode {
     open: Vec<GroupKey>,
     faulty: Vec<(GroupKey, ReplicaFault)>,
     oversized: Vec<GroupKey>,
-    editions: BTreeMap<NodeId, u32>,
+    cluster_versions: BTreeMap<NodeId, u32>,
     leads_catalog: bool,
     queries: Vec<MembersQuery>,
 }
@@ -151,12 +153,12 @@ impl LocalState for TestNode {
         self.leads_catalog
     }
     fn connected_nodes(&self) -> BTreeSet<NodeId> {
-        self.editions.keys().copied().collect()
+        self.cluster_versions.keys().copied().collect()
     }
     fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32> {
-        self.editions.clone()
+        self.cluster_versions.clone()
     }
-    fn agreed_cluster_version(&self) -> u32 {
+    fn known_cluster_version(&self) -> u32 {
         CLUSTER_VERSION
     }
 }

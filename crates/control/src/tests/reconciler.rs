@@ -64,7 +64,7 @@ fn the_first_node_adds_itself_to_an_empty_catalog_only() {
 #[test]
 fn the_catalog_leader_raises_the_cluster_version() {
     let cluster_versions = [2, 3, 4].map(|id| (NodeId(id), CLUSTER_VERSION)).into();
-    let mut node = TestNode { editions: cluster_versions, ..TestNode::default() };
+    let mut node = TestNode { cluster_versions, ..TestNode::default() };
     assert_eq!(node.round(layout(&[1, 2, 3])), "Publish");
     node.leads_catalog = true;
     assert_eq!(node.round(layout(&[1, 2, 3])), "Publish, PlanMoves [], RaiseClusterVersion");

@@ -12,9 +12,8 @@
 
 use crate::catalog::rows::{self, approval_key};
 use crate::catalog::{POLICY_SINCE, RecordAuditEvent, Refusal, State};
-use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// Seconds until an approval request expires.
 pub const APPROVAL_SECONDS: u64 = 15 * 60;
@@ -56,7 +55,7 @@ pub struct Approval {
     pub detail: String,
     /// The deadline for executing the operation.
     #[prost(message, required, tag = "6")]
-    pub expires: Moment,
+    pub expires: StoredTimestamp,
     /// The approver; empty if not yet approved.
     #[prost(string, tag = "7")]
     pub approved_by: String,

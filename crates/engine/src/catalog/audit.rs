@@ -9,13 +9,17 @@ use std::fmt;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::catalog::rows::{self, AuditEventRow, CatalogRow, audit_event_key, meta_key};
+use crate::catalog::rows::{self, CatalogRow, audit_event_key, meta_key};
 use crate::catalog::{Command, Refusal, Reply, State, is_node_name};
 use crate::mutants;
 use crate::partition::command::RequestId;
-use crate::rows::{KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::rows::{KeyBuilder, Needs, Range, Row, Transaction, WorkingSet, decode};
+use crate::time::{StoredTimestamp, Timestamp};
 
+/// First cluster version in which a log can take in that of another cluster.
+pub(super) const AUDIT_IMPORT_SINCE: u32 = 7;
+/// Starts the detail of an imported event, followed by its number in the other log.
+const IMPORTED: &str = "restored event ";
 /// Size limit of an audit event's target and detail.
 pub(super) const TEXT_BYTES_MAX: usize = 4_096;
 /// Size limit of a command's description: twice the longest list of task hubs.
@@ -30,7 +34,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140, 175, 150, 151, 190"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 67, 70, 100, 101, 120, 130, 140, 175, 150, 151, 190"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs cluster version 3.
@@ -90,6 +94,76 @@ pub struct AuditEventView {
     pub hash: Bytes,
 }
 
+/// An [`AuditEventView`] as it is stored, in the catalog and in a backup.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AuditEventRecord {
+    /// [`AuditEventView::number`]
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// [`AuditEventView::at`]
+    #[prost(message, required, tag = "2")]
+    pub at: StoredTimestamp,
+    /// [`AuditEventView::by`]
+    #[prost(string, tag = "3")]
+    pub by: String,
+    /// [`AuditEventView::verb`]
+    #[prost(string, tag = "4")]
+    pub verb: String,
+    /// [`AuditEventView::on`]
+    #[prost(string, tag = "5")]
+    pub on: String,
+    /// [`AuditEventView::detail`]
+    #[prost(string, tag = "6")]
+    pub detail: String,
+    /// [`AuditEventView::outcome`]
+    #[prost(enumeration = "Outcome", tag = "7")]
+    pub outcome: i32,
+    /// [`AuditEventView::hash`]
+    #[prost(bytes = "bytes", tag = "8")]
+    pub hash: Bytes,
+}
+
+impl Row for AuditEventRecord {}
+
+impl From<&AuditEventView> for AuditEventRecord {
+    fn from(audit_event: &AuditEventView) -> Self {
+        Self {
+            number: audit_event.number,
+            at: audit_event.at.into(),
+            by: audit_event.by.clone(),
+            verb: audit_event.verb.clone(),
+            on: audit_event.on.clone(),
+            detail: audit_event.detail.clone(),
+            outcome: audit_event.outcome.into(),
+            hash: audit_event.hash.clone(),
+        }
+    }
+}
+
+impl AuditEventRecord {
+    /// Its decoded form.
+    pub fn view(self) -> AuditEventView {
+        AuditEventView {
+            outcome: Outcome::try_from(self.outcome).unwrap_or(Outcome::Done),
+            number: self.number,
+            at: self.at.into(),
+            by: self.by,
+            verb: self.verb,
+            on: self.on,
+            detail: self.detail,
+            hash: self.hash,
+        }
+    }
+}
+
+/// Appends events of the cluster that this one is restored from. Those that are already here are skipped.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ImportAuditEvents {
+    /// In the order of that cluster's log.
+    #[prost(message, repeated, tag = "1")]
+    pub events: Vec<AuditEventRecord>,
+}
+
 /// A page of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditPage {
@@ -142,9 +216,15 @@ impl fmt::Display for Broken {
 impl std::error::Error for Broken {}
 
 impl Link {
+    /// The position that follows if `audit_event` is next, whatever its own hash says.
+    #[must_use]
+    pub fn after(&self, audit_event: &AuditEventView) -> Self {
+        Self { number: self.number + 1, hash: hash(&self.hash, audit_event) }
+    }
+
     /// Verifies that `audit_event` is the unmodified next event, and returns its position.
     pub fn follow(&self, audit_event: &AuditEventView) -> Result<Self, Broken> {
-        let next = Self { number: self.number + 1, hash: hash(&self.hash, audit_event) };
+        let next = self.after(audit_event);
         let is_next = audit_event.number == next.number && audit_event.hash == next.hash;
         if is_next { Ok(next) } else { Err(Broken { number: next.number }) }
     }
@@ -188,24 +268,55 @@ impl State<'_> {
             | Reply::Lease(_)
             | Reply::Noted => Outcome::Done,
         };
-        let number = self.meta.audit_events + 1;
         let at = Timestamp::new(self.at.seconds(), self.at.nanos() / 1_000 * 1_000);
         let (by, hash) = (by.to_owned(), Bytes::new());
-        let mut audit_event = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
+        self.chain(AuditEventView { number: 0, at, by, verb, on, detail, outcome, hash });
+    }
+
+    /// The log is never rewritten, because nodes and auditors hold checkpoints. An imported event therefore gets a new
+    /// number and hash, and its detail says where it came from.
+    pub(super) fn import_audit_events(&mut self, command: &ImportAuditEvents) -> Reply {
+        let mut imported = self.cluster_settings().audit_imported;
+        for event in &command.events {
+            if event.number == imported + 1 {
+                imported = event.number;
+                let detail = format!("{IMPORTED}{imported}: {}", event.detail);
+                self.chain(AuditEventView { detail, ..event.clone().view() });
+            }
+        }
+        self.meta.cluster_settings.get_or_insert_default().audit_imported = imported;
+        Reply::Noted
+    }
+
+    fn chain(&mut self, mut audit_event: AuditEventView) {
+        let number = self.meta.audit_events + 1;
+        audit_event.number = number;
         let forgets = mutants::active(mutants::AUDIT_EVENT_NOT_CHAINED);
-        audit_event.hash = self::hash(if forgets { &[] } else { &self.meta.audit_hash }, &audit_event);
-        self.tx.insert(audit_event_key(number), &AuditEventRow::from(&audit_event));
+        audit_event.hash = hash(if forgets { &[] } else { &self.meta.audit_hash }, &audit_event);
+        self.tx.insert(audit_event_key(number), &AuditEventRecord::from(&audit_event));
         self.meta.audit_events = number;
         self.meta.audit_hash = audit_event.hash;
     }
 }
 
 impl AuditEventView {
+    /// An imported event as the other cluster's log had it, except for its hash.
+    pub fn original(&self) -> Option<Self> {
+        let (number, detail) = self.detail.strip_prefix(IMPORTED)?.split_once(": ")?;
+        Some(Self { number: number.parse().ok()?, detail: detail.to_owned(), ..self.clone() })
+    }
+
     /// The target's name, if it was recorded as the id of one of these hubs or nodes.
     pub fn on_by_name(&self, hubs: &[super::HubView], nodes: &[super::NodeView]) -> Option<String> {
-        let hub =
-            |number: &str| hubs.iter().find(|hub| number.parse() == Ok(hub.id.0)).map(|hub| hub.name.clone());
+        // A restore renames the hub that it replaces.
+        let name = |hub: &super::HubView| {
+            let replaced = hub.name.rsplit_once("-replaced-").filter(|_| hub.deleted.is_some());
+            replaced.map_or(hub.name.as_str(), |(name, _)| name).to_owned()
+        };
+        let hub = |number: &str| hubs.iter().find(|hub| number.parse() == Ok(hub.id.0)).map(name);
         match self.verb.as_str() {
+            // Its ids are those of another cluster.
+            _ if self.detail.starts_with(IMPORTED) => None,
             "drain-node" | "resume-node" | "remove-node" | "set-capacity" => {
                 nodes.iter().find(|node| self.on.parse() == Ok(node.id.0)).map(|node| node.name.clone())
             }
@@ -226,7 +337,7 @@ pub fn audit_events(rows: &WorkingSet, after: u64, limit: usize) -> Result<Audit
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
     let all = Range::all(KeyBuilder::table(rows::AUDIT_EVENT), limit);
     let page = tx.range(&Range { from: audit_event_key(after.saturating_add(1)), ..all })?;
-    let audit_events = page.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes).view()).collect();
+    let audit_events = page.iter().map(|(_, bytes)| decode::<AuditEventRecord>(bytes).view()).collect();
     Ok(AuditPage { audit_events, last: Link { number: meta.audit_events, hash: meta.audit_hash } })
 }
 

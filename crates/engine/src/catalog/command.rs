@@ -11,7 +11,7 @@ use super::audit::{Audited, RecordAuditEvent};
 use super::backup::{RestoreJob, SetBackup, UpdateRestore};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 use super::credentials::{CreateCredential, RemoveCredential};
-use super::health::{About, Report};
+use super::health::{Report, ReportKey};
 use super::hub_limits::{HubLimits, SetLimits};
 use super::plan::ApplyPlan;
 use super::recovery::{RecoveryJob, UpdateRecovery};
@@ -19,18 +19,18 @@ use super::settings::{BreakLock, RaiseClusterVersion, SetClusterSettings};
 use crate::catalog::{
     GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, SetLeasePolicy,
 };
-use crate::partition::command::Moment;
+use crate::time::StoredTimestamp;
 
 /// One entry of the catalog's log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
     /// When the leader proposed it.
     #[prost(message, required, tag = "1")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 67, 69, 70, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
     )]
     pub command: Option<Command>,
 }
@@ -131,13 +131,19 @@ pub enum Command {
     ReportHealth(Report),
     /// Withdraws a health report.
     #[prost(message, tag = "53")]
-    WithdrawReport(About),
+    WithdrawReport(ReportKey),
     /// Sets a hub's replica counts and fault tolerance.
     #[prost(message, tag = "54")]
     SetReplication(SetReplication),
     /// Changes the limits on a hub's work.
     #[prost(message, tag = "130")]
     SetLimits(SetLimits),
+    /// Sets or removes a hub's retention.
+    #[prost(message, tag = "34")]
+    SetRetention(super::SetRetention),
+    /// Adds, replaces or removes a hub's webhook subscription.
+    #[prost(message, tag = "35")]
+    SetSubscription(super::SetSubscription),
     /// Creates, changes or deletes a hosted service.
     #[prost(message, tag = "140")]
     ChangeService(super::services::ChangeService),
@@ -174,9 +180,18 @@ pub enum Command {
     /// Sets [`super::ClusterSettings::encrypts_backups`].
     #[prost(bool, tag = "65")]
     EncryptBackups(bool),
+    /// Appends the audit log of a restored cluster.
+    #[prost(message, tag = "69")]
+    ImportAuditEvents(super::ImportAuditEvents),
     /// Makes a frozen hub the successor of its register's owner.
     #[prost(message, tag = "66")]
     TakeOver(super::backup::TakeOver),
+    /// Starts or advances an import or a resize.
+    #[prost(message, tag = "67")]
+    ChangeTransfer(Box<super::backup::ChangeTransfer>),
+    /// Starts or advances an erasure.
+    #[prost(message, tag = "70")]
+    ChangeErasure(super::backup::ChangeErasure),
     /// Creates, advances or removes a link to another cluster.
     #[prost(message, tag = "175")]
     ChangeLink(super::backup::ChangeLink),
@@ -236,6 +251,10 @@ pub struct CreateHub {
     /// The only app whose workers receive work, or empty for any. Needs an owner. From cluster version 5 on.
     #[prost(string, tag = "125")]
     pub app: String,
+    /// The partitions to which the partition keys of its collections are hashed; 0: all. A resize keeps them, because
+    /// the keys are not stored. From cluster version 7 on.
+    #[prost(uint32, tag = "12")]
+    pub key_partitions: u32,
 }
 
 /// The nodes that hold a partition's replicas from the start.

@@ -8,9 +8,8 @@ use bytes::Bytes;
 
 use crate::catalog::rows::{self, CredentialRow, credential_key};
 use crate::catalog::{Refusal, Reply, State, is_hub_name, is_node_name, lease};
-use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// Maximum credentials per cluster, since every node holds all of them.
 pub const CREDENTIALS_MAX: u32 = 1_000;
@@ -38,7 +37,12 @@ pub enum Role {
     /// Manages hosted services, and so runs code on the nodes. From cluster version 5 on.
     /// Number 7 stays invalid, as the format tests record.
     Deployer = 8,
+    /// Reads metrics, health and status, and nothing that an application has stored. From cluster version 7 on.
+    Monitor = 9,
 }
+
+/// The first cluster version with [`Role::Monitor`].
+pub(super) const MONITOR_SINCE: u32 = 7;
 
 /// Creates a credential.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -57,7 +61,7 @@ pub struct CreateCredential {
     pub hubs: Vec<String>,
     /// The expiry time, if any.
     #[prost(message, optional, tag = "5")]
-    pub expires: Option<Moment>,
+    pub expires: Option<StoredTimestamp>,
     /// The app of the holder's workers. Empty selects a separate app named after the holder.
     #[prost(string, tag = "6")]
     pub app: String,

@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use crate::catalog::rows::{self, HubRow};
 use crate::catalog::{AdminOp, AuditText, Command, HubView, POLICY_SINCE, Refusal, Reply, State};
-use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// First cluster version with faults and drills.
 pub const DRILLS_SINCE: u32 = 5;
@@ -82,10 +81,10 @@ pub struct Fault {
     pub by: String,
     /// Set by the catalog.
     #[prost(message, required, tag = "11")]
-    pub started: Moment,
+    pub started: StoredTimestamp,
     /// When it was ended early.
     #[prost(message, optional, tag = "12")]
-    pub stopped: Option<Moment>,
+    pub stopped: Option<StoredTimestamp>,
     /// Why it could not be injected, or empty.
     #[prost(string, tag = "13")]
     pub error: String,
@@ -141,10 +140,10 @@ pub struct Drill {
     pub timeout_seconds: u64,
     /// Set by the catalog.
     #[prost(message, required, tag = "7")]
-    pub started: Moment,
+    pub started: StoredTimestamp,
     /// The time of its last renewal, or of its end.
     #[prost(message, required, tag = "8")]
-    pub updated: Moment,
+    pub updated: StoredTimestamp,
     /// What its client last reported.
     #[prost(message, required, tag = "9")]
     pub progress: Progress,

@@ -5,10 +5,11 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::backup::{BackupConfig, Origin};
-use super::recovery::Founded;
-use crate::catalog::{Lease, Mode, NodeState, PlacementPolicy, Survive, TOMBSTONE_SECONDS, WITNESSES_FROM};
-use crate::id::{HubId, Lineage, NodeId, PartitionId};
+use super::backup::Origin;
+use super::recovery::LineageStart;
+use crate::catalog::{Lease, Mode, NodeState, PlacementPolicy, Survive, TOMBSTONE_SECONDS};
+use crate::id::{HubId, Lineage, NodeId, PartitionId, WITNESSES_FROM};
+use crate::partition::maintenance::BackupConfig;
 use crate::serving::fencing::Fencing;
 use crate::time::Timestamp;
 
@@ -110,6 +111,10 @@ pub enum Refusal {
     ApprovedBySelf = 27,
     /// The hub is linked to another cluster.
     Linked = 175,
+    /// An activity is to wait for a backup that the hub does not have.
+    BackupMissing = 176,
+    /// The backup is to be disabled, and activities wait for it.
+    BackupRequired = 177,
     /// A name, the description or the time to live of a report is not allowed.
     ReportInvalid = 28,
     /// A report with a higher sequence number is already stored.
@@ -127,6 +132,14 @@ impl fmt::Display for Refusal {
             Self::NotDeleted => "only a deleted task hub can be removed",
             Self::Invalid => "invalid name, partition count, replica count or key",
             Self::Linked => "the task hub is linked to another cluster; run `outlast link delete HUB` first",
+            Self::BackupMissing => {
+                "an after-backup activity needs a backup of its task hub; run `outlast backup enable HUB --to URL` \
+                 first, which a volatile hub does not allow"
+            }
+            Self::BackupRequired => {
+                "the task hub has after-backup activities, which `outlast hub limit HUB` lists; for each, run \
+                 `outlast hub limit HUB --activity NAME --after-backup=false` first"
+            }
             Self::NodeNotFound => "node not found",
             Self::NodeRemoved => "the node was permanently removed",
             Self::NodeExists => "another node has this name",
@@ -205,14 +218,26 @@ pub struct HubView {
     pub backup: BackupConfig,
     /// The other locations to which it, or a hub that it replaced, was backed up; oldest first. From cluster version 6 on.
     pub former_locations: Vec<String>,
-    /// The backup that it was restored from, if any.
+    /// Set if it was restored, imported or resized.
     pub origin: Option<Origin>,
+    /// See [`super::CreateHub::key_partitions`].
+    pub key_partitions: u32,
 }
 
 impl HubView {
     /// The lineage that its partitions were created with. See [`PlacementView::lineage`].
     pub fn lineage(&self) -> Lineage {
         Origin::lineage_of(self.origin.as_ref())
+    }
+
+    /// Its name, or the one that it will have if it is incoming.
+    pub fn final_name(&self) -> &str {
+        self.origin.as_ref().map(|it| &it.incoming_as).filter(|it| !it.is_empty()).unwrap_or(&self.name)
+    }
+
+    /// The partitions to which the partition keys of its collections are hashed.
+    pub fn partitions_for_keys(&self) -> u32 {
+        if self.key_partitions == 0 { self.partitions } else { self.key_partitions }
     }
 
     /// The time until which a deleted hub is guaranteed to be retained.
@@ -287,7 +312,7 @@ pub struct PlacementView {
     /// Fences and past seed sets. Only the catalog's placement has them.
     pub fencing: Option<Box<Fencing>>,
     /// Set once a recovery has given the group a lineage of its own.
-    pub founded: Option<Founded>,
+    pub founded: Option<LineageStart>,
 }
 
 impl PlacementView {

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::backup::{BackupConfig, Origin};
-use super::recovery::Founded;
+use super::backup::Origin;
+use super::recovery::LineageStart;
 use crate::catalog::{
     HubView, Lease, Mode, NodeState, NodeView, PARTITIONS_MAX, PlacementPolicy, PlacementView, Refusal,
     ReplicaView, Reply, Survive,
 };
 use crate::id::{HubId, NodeId, PartitionId};
-use crate::partition::command::Moment;
+use crate::partition::maintenance::BackupConfig;
 use crate::serving::fencing::Fencing;
+use crate::time::StoredTimestamp;
 
 /// The encoded reply to an entry's proposer.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -55,9 +56,9 @@ pub struct WireHub {
     #[prost(bytes = "bytes", tag = "4")]
     key: Bytes,
     #[prost(message, required, tag = "5")]
-    created: Moment,
+    created: StoredTimestamp,
     #[prost(message, optional, tag = "6")]
-    deleted: Option<Moment>,
+    deleted: Option<StoredTimestamp>,
     #[prost(enumeration = "Mode", tag = "7")]
     mode: i32,
     #[prost(enumeration = "Survive", tag = "8")]
@@ -82,6 +83,8 @@ pub struct WireHub {
     origin: Option<Origin>,
     #[prost(string, repeated, tag = "191")]
     former_locations: Vec<String>,
+    #[prost(uint32, tag = "15")]
+    key_partitions: u32,
 }
 
 /// The wire form of [`NodeView`].
@@ -106,7 +109,7 @@ pub struct WireNode {
     #[prost(enumeration = "NodeState", tag = "9")]
     state: i32,
     #[prost(message, required, tag = "10")]
-    joined: Moment,
+    joined: StoredTimestamp,
     #[prost(bool, tag = "11")]
     witness: bool,
     #[prost(uint32, optional, tag = "12")]
@@ -131,7 +134,7 @@ pub struct WirePlacement {
     #[prost(uint64, repeated, tag = "6")]
     left: Vec<u64>,
     #[prost(message, optional, tag = "100")]
-    founded: Option<Founded>,
+    founded: Option<LineageStart>,
     #[prost(message, optional, boxed, tag = "115")]
     fencing: Option<Box<Fencing>>,
 }
@@ -200,6 +203,7 @@ impl From<&HubView> for WireHub {
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
             former_locations: hub.former_locations.clone(),
             origin: hub.origin.clone(),
+            key_partitions: hub.key_partitions,
         }
     }
 }
@@ -229,6 +233,7 @@ impl WireHub {
             backup: self.backup.unwrap_or_default(),
             former_locations: self.former_locations,
             origin: self.origin,
+            key_partitions: self.key_partitions,
         })
     }
 }

@@ -2,16 +2,23 @@
 
 use std::time::Duration;
 
-use super::{AdminOp, AuditText, Refusal, Reply, State};
+use super::{AdminOp, AuditText, HubSubscriptions, Refusal, Reply, RetentionPeriod, State};
 use crate::limits::NAME_BYTES_MAX;
 use crate::rows::Loaded;
 
 /// First cluster version with hub limits and the peer messages that enforce them.
 pub const LIMITS_SINCE: u32 = 5;
+/// First cluster version with [`ActivityLimit::after_backup`].
+pub const AFTER_BACKUP_SINCE: u32 = 7;
+/// First cluster version with [`HubLimits::fair_by_tag`] and [`HubLimits::priority_by_tag`].
+pub(super) const FAIRNESS_SINCE: u32 = 7;
 /// Activities with limits per task hub.
 pub const LIMITED_ACTIVITIES_MAX: usize = 100;
 
-/// The limits of one task hub.
+/// First cluster version in which a hub has its own retention and subscriptions.
+pub const HUB_SETTINGS_SINCE: u32 = 7;
+
+/// The limits and settings of one task hub.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct HubLimits {
     /// Counts changes, so that a node can ignore an outdated copy.
@@ -29,6 +36,18 @@ pub struct HubLimits {
     /// Non-determinism holds an instance instead of failing it. From cluster version 6.
     #[prost(bool, tag = "201")]
     pub holds: bool,
+    /// Overrides `hubs.retention`. From cluster version 7.
+    #[prost(message, optional, tag = "30")]
+    pub retention: Option<RetentionPeriod>,
+    /// Absent if the hub never had one; see [`Self::subscriptions_of`]. From cluster version 7.
+    #[prost(message, optional, tag = "31")]
+    pub subscriptions: Option<HubSubscriptions>,
+    /// The tag whose values share the workers equally, or empty. From cluster version 7.
+    #[prost(string, tag = "206")]
+    pub fair_by_tag: String,
+    /// The tag whose value is a priority, or empty. From cluster version 7.
+    #[prost(string, tag = "207")]
+    pub priority_by_tag: String,
 }
 
 /// A hub's policy for a start with the id of a finished instance.
@@ -58,6 +77,12 @@ pub struct ActivityLimit {
     /// Overrides `work.activity_timeout`.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: Option<u64>,
+    /// An execution starts only once the entry that scheduled it is restorable. Only a change holds `Some(false)`.
+    #[prost(bool, optional, tag = "20")]
+    pub after_backup: Option<bool>,
+    /// The longest time between the heartbeats of an execution. From cluster version 7.
+    #[prost(uint64, optional, tag = "25")]
+    pub heartbeat_timeout_ms: Option<u64>,
 }
 
 /// A number of evenly spaced starts per period.
@@ -99,12 +124,36 @@ pub struct SetLimits {
     /// See [`HubLimits::holds`]. `clear` does not affect it.
     #[prost(bool, optional, tag = "201")]
     pub holds: Option<bool>,
+    /// See [`HubLimits::fair_by_tag`]. `clear` does not affect it.
+    #[prost(string, optional, tag = "206")]
+    pub fair_by_tag: Option<String>,
+    /// See [`HubLimits::priority_by_tag`]. `clear` does not affect it.
+    #[prost(string, optional, tag = "207")]
+    pub priority_by_tag: Option<String>,
 }
 
 impl HubLimits {
     /// `None` if limits were never set, so that such a hub is encoded as in cluster version 4.
     pub fn if_set(&self) -> Option<Self> {
         (self.version > 0).then(|| self.clone())
+    }
+
+    /// Whether it needs [`HUB_SETTINGS_SINCE`].
+    pub fn has_settings(&self) -> bool {
+        self.retention.is_some()
+            || self.subscriptions.is_some()
+            || self.orders_by_tags()
+            || self.activities.iter().any(|it| it.heartbeat_timeout_ms.is_some())
+    }
+
+    /// Whether tags decide the order of its work.
+    pub fn orders_by_tags(&self) -> bool {
+        !(self.fair_by_tag.is_empty() && self.priority_by_tag.is_empty())
+    }
+
+    /// The names of the activities that wait for the backup.
+    pub fn after_backup(&self) -> impl Iterator<Item = &str> {
+        self.activities.iter().filter(|it| it.after_backup()).map(|it| it.name.as_str())
     }
 
     /// The limits after a command, or `None` if they would be invalid.
@@ -119,6 +168,8 @@ impl HubLimits {
         next.item_bytes_max = command.item_bytes_max.or(next.item_bytes_max);
         next.id_reuse = command.id_reuse.unwrap_or(next.id_reuse);
         next.holds = command.holds.unwrap_or(next.holds);
+        next.fair_by_tag = command.fair_by_tag.clone().unwrap_or(next.fair_by_tag);
+        next.priority_by_tag = command.priority_by_tag.clone().unwrap_or(next.priority_by_tag);
         next.version += u64::from(next != *self);
         (next.activities.len() <= LIMITED_ACTIVITIES_MAX).then_some(next)
     }
@@ -132,8 +183,10 @@ impl HubLimits {
             max_concurrent: change.max_concurrent.or(old.max_concurrent),
             rate: change.rate.or(old.rate),
             timeout_ms: change.timeout_ms.or(old.timeout_ms),
+            heartbeat_timeout_ms: change.heartbeat_timeout_ms.or(old.heartbeat_timeout_ms),
+            after_backup: change.after_backup.or(old.after_backup).filter(|is_on| *is_on),
         };
-        if merged.max_concurrent.is_some() || merged.rate.is_some() || merged.timeout_ms.is_some() {
+        if merged != (ActivityLimit { name: change.name.clone(), ..ActivityLimit::default() }) {
             let (Ok(index) | Err(index)) = found;
             self.activities.insert(index, merged);
         }
@@ -155,6 +208,12 @@ impl SetLimits {
             activity.and_then(|it| it.max_concurrent).map(|count| format!("max-concurrent {count}")),
             activity.and_then(|it| it.rate).map(|rate| format!("rate {}/{}s", rate.starts, rate.seconds)),
             activity.and_then(|it| it.timeout_ms).map(|millis| format!("timeout {millis}ms")),
+            activity.and_then(|it| it.after_backup).map(|is_on| format!("after-backup {is_on}")),
+            activity
+                .and_then(|it| it.heartbeat_timeout_ms)
+                .map(|millis| format!("heartbeat-timeout {millis}ms")),
+            self.fair_by_tag.as_ref().map(|tag| format!("fair-by-tag \"{tag}\"")),
+            self.priority_by_tag.as_ref().map(|tag| format!("priority-by-tag \"{tag}\"")),
             self.item_bytes_max.map(|bytes| format!("max-work-item {bytes}B")),
             self.id_reuse.map(|_| format!("id-reuse-policy {id_reuse}")),
             self.holds.map(|holds| format!("on-nondeterminism {}", if holds { "hold" } else { "fail" })),
@@ -171,14 +230,29 @@ impl SetLimits {
 
 impl State<'_> {
     pub(super) fn set_limits(&mut self, command: &SetLimits) -> Loaded<Reply> {
-        let Some(mut row) = self.row(&command.hub)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+        self.change_limits(&command.hub, |before| before.after(command))
+    }
+
+    /// Stores what `change` makes of a hub's limits. It returns `None` for an invalid command.
+    pub(super) fn change_limits(
+        &mut self,
+        hub: &str,
+        change: impl FnOnce(&HubLimits) -> Option<HubLimits>,
+    ) -> Loaded<Reply> {
+        let Some(mut row) = self.row(hub)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
         if row.deleted.is_some() {
             return Ok(Reply::Refused(Refusal::Deleted));
         }
         let before = row.limits.clone().unwrap_or_default();
-        let Some(after) = before.after(command) else { return Ok(Reply::Refused(Refusal::Invalid)) };
+        let Some(after) = change(&before) else { return Ok(Reply::Refused(Refusal::Invalid)) };
         if after == before {
             return Ok(Reply::Unchanged(row.view()));
+        }
+        if after.after_backup().count() > before.after_backup().count() {
+            let Some(backup) = row.backup.as_mut().filter(|it| it.is_enabled()) else {
+                return Ok(Reply::Refused(Refusal::BackupMissing));
+            };
+            (backup.generation, backup.limits_version) = (self.next_backup_generation(), after.version);
         }
         row.limits = Some(after);
         self.store(&row)?;

@@ -37,6 +37,7 @@ impl State<'_> {
     pub(super) fn check_definition(&self, command: &CreateHub) -> Loaded<Option<Refusal>> {
         let allowed = is_hub_name(&command.name)
             && (1..=PARTITIONS_MAX).contains(&command.partitions)
+            && command.key_partitions <= command.partitions
             && command.key.len() == HUB_KEY_BYTES
             && Mode::try_from(command.mode).is_ok()
             && command.owner.as_deref().is_none_or(nodes::is_site)
@@ -74,6 +75,7 @@ impl State<'_> {
             backup: None,
             former_locations: Vec::new(),
             origin: None,
+            key_partitions: command.key_partitions,
         })
     }
 
@@ -112,11 +114,17 @@ impl State<'_> {
         if row.deleted.is_none() {
             return Ok(Reply::Refused(Refusal::NotDeleted));
         }
-        self.tx.remove(hub_key(name))?;
+        self.drop_hub(&row)?;
+        Ok(Reply::Removed(HubId(row.number)))
+    }
+
+    /// Removes a hub permanently.
+    pub(super) fn drop_hub(&mut self, row: &HubRow) -> Loaded<()> {
+        self.tx.remove(hub_key(&row.name))?;
         self.forget_placements(HubId(row.number))?;
         self.forget_lease(HubId(row.number))?;
         self.effects.push(Effect::Remove(HubId(row.number)));
-        Ok(Reply::Removed(HubId(row.number)))
+        Ok(())
     }
 
     pub(super) fn row(&self, name: &str) -> Loaded<Option<HubRow>> {

@@ -9,10 +9,11 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::catalog::AuditEventRecord;
 use crate::catalog::replicas::partition_of;
 use crate::catalog::rows::{
-    self, AuditEventRow, CatalogRow, CredentialRow, HubRow, NodeRow, NumberRow, PlacedRow, PlacementRow,
-    ReplicaPart, meta_key, placed_key,
+    self, CatalogRow, CredentialRow, HubRow, NodeRow, NumberRow, PlacedRow, PlacementRow, ReplicaPart,
+    meta_key, placed_key,
 };
 use crate::catalog::{LEASE_CHANGES_MAX, Lease, LeaseChange, Link, REPLICAS_MAX};
 use crate::id::{HubId, PartitionId};
@@ -222,7 +223,7 @@ fn credentials_are_counted(rows: &WorkingSet) -> Option<Violation> {
 
 fn audit_events_are_chained(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
-    let mut audit_events = table_rows::<AuditEventRow>(rows, rows::AUDIT_EVENT).map(|(_, row)| row.view());
+    let mut audit_events = table_rows::<AuditEventRecord>(rows, rows::AUDIT_EVENT).map(|(_, row)| row.view());
     let end = audit_events.try_fold(Link::default(), |link, audit_event| link.follow(&audit_event));
     match end {
         Ok(Link { number, hash }) if number == meta.audit_events && hash == meta.audit_hash => None,
@@ -234,8 +235,8 @@ fn audit_events_are_chained(rows: &WorkingSet) -> Option<Violation> {
 }
 
 fn audit_events_stay(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
-    let changed = table_rows::<AuditEventRow>(before, rows::AUDIT_EVENT)
-        .find(|(key, row)| after.cell(key).flatten().map(decode::<AuditEventRow>).as_ref() != Some(row))?;
+    let changed = table_rows::<AuditEventRecord>(before, rows::AUDIT_EVENT)
+        .find(|(key, row)| after.cell(key).flatten().map(decode::<AuditEventRecord>).as_ref() != Some(row))?;
     Some(Violation::AuditEventsStay(format!("{:?}", changed.1)))
 }
 

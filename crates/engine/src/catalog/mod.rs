@@ -14,6 +14,7 @@ pub mod drills;
 mod effect;
 pub mod encoding;
 mod fences;
+pub mod force_new_cluster;
 pub mod health;
 mod hub_limits;
 mod hubs;
@@ -24,13 +25,16 @@ pub mod placement;
 mod plan;
 mod policy;
 pub mod recovery;
-pub mod refound;
 mod replicas;
 mod requests;
+mod retention;
 pub(crate) mod rows;
 pub mod services;
 mod settings;
+mod subscriptions;
 pub mod upgrade;
+
+use std::collections::BTreeMap;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
 use crate::id::{HubId, LogId};
@@ -39,8 +43,8 @@ use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
 pub use audit::{
-    AuditCheckpoint, AuditEventView, AuditPage, Audited, Broken, Link, Outcome, RecordAuditEvent,
-    audit_events,
+    AuditCheckpoint, AuditEventRecord, AuditEventView, AuditPage, Audited, Broken, ImportAuditEvents, Link,
+    Outcome, RecordAuditEvent, audit_events,
 };
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
@@ -53,22 +57,28 @@ pub use credentials::{
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
 pub use fences::{FENCES_SINCE, NoteSeedSet, RaiseFences};
 pub use hub_limits::{
-    ActivityLimit, HubLimits, IdReuse, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits,
+    AFTER_BACKUP_SINCE, ActivityLimit, HUB_SETTINGS_SINCE, HubLimits, IdReuse, LIMITED_ACTIVITIES_MAX,
+    LIMITS_SINCE, Rate, SetLimits,
 };
 pub use lease::{
-    ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
-    LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,
-    Party, PlaceRule, RecordUnknownWrites, ReturnFacts, SetLeasePolicy, UNKNOWN_WRITES_MAX, UnknownWrite,
-    Window, WorkerGrant, changes_of_lease, lease, lease_events_since, leases, may_return, returns_of_lease,
+    ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseChange, LeaseMove, LeaseOwner,
+    LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OtherApps, Ownership, PlaceRule,
+    RecordUnknownWrites, ReturnFacts, SetLeasePolicy, UNKNOWN_WRITES_MAX, UnknownWrite, Window, WorkerGrant,
+    changes_of_lease, lease, lease_events_since, leases, may_return, returns_of_lease,
 };
 pub use lease::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
 pub use plan::ApplyPlan;
 pub use policy::{AdminOp, AuditText, Guard, POLICY_SINCE, Policy, Rules, Scratch};
 pub use replicas::{placement, placements, placements_by_name};
+pub use retention::{RetentionPeriod, SetRetention};
 pub use settings::{
-    BreakLock, CLUSTER_VERSION, CLUSTER_VERSION_OLDEST, ClusterSettings, KEEPS_SITES_SINCE, Lock,
-    REQUESTS_SINCE, RaiseClusterVersion, SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings,
+    BreakLock, ClusterSettings, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE, RaiseClusterVersion,
+    SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings,
+};
+pub use subscriptions::{
+    HubSubscriptions, SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX, SetSubscription, Webhook,
+    is_subscription_name,
 };
 
 /// The hub of the catalog's own group, which every cluster has.
@@ -85,8 +95,6 @@ pub const HUB_NAME_CHARS_MAX: usize = 64;
 pub const NODES_MAX: u32 = 1_000;
 /// Maximum replicas per partition. More slow each commit without making the quorum safer.
 pub const REPLICAS_MAX: usize = 9;
-/// Witness replica ids start here, so an id permanently determines the replica's kind.
-pub const WITNESSES_FROM: u64 = 1_000_000_000_000;
 /// Default replica count, which allows one replica to fail and be replaced.
 pub const REPLICAS_TARGET: u32 = 3;
 /// Default minimum replica count at creation.
@@ -178,6 +186,8 @@ impl State<'_> {
             Command::AssignService(command) => self.assign_service(command),
             Command::ChangeDrills(command) => self.change_drills(command),
             Command::SetLimits(command) => self.set_limits(command),
+            Command::SetRetention(command) => self.set_retention(command),
+            Command::SetSubscription(command) => self.set_subscription(command),
             Command::SetRecoveryPolicy(command) => self.set_recovery_policy(command),
             Command::RaiseFences(command) => self.raise_fences(command),
             Command::NoteSeedSet(command) => self.note_seed_set(*command),
@@ -185,7 +195,7 @@ impl State<'_> {
             Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
             Command::SetNodeCapacity(command) => self.set_node_capacity(*command),
             Command::ReportHealth(report) => self.report(report),
-            Command::WithdrawReport(about) => self.withdraw_report(about),
+            Command::WithdrawReport(key) => self.withdraw_report(key),
             Command::MoveLease(command) => self.move_lease(command),
             Command::GrantLease(command) => self.grant_lease(command),
             Command::SetLeasePolicy(command) => self.set_lease_policy(command),
@@ -211,8 +221,11 @@ impl State<'_> {
             Command::BranchArchive(branch) => self.branch_archive(branch),
             Command::SetSuperseded(entry) => self.set_superseded(entry),
             Command::TakeOver(command) => self.take_over(command),
+            Command::ImportAuditEvents(command) => Ok(self.import_audit_events(command)),
             Command::EncryptBackups(is_on) => Ok(self.encrypt_backups(*is_on)),
             Command::UpdateRestore(update) => self.update_restore(update),
+            Command::ChangeTransfer(command) => self.change_transfer(command),
+            Command::ChangeErasure(command) => self.change_erasure(command),
             Command::BeginRecovery(job) => self.begin_recovery(job),
             Command::UpdateRecovery(update) => self.update_recovery(update),
             // An approval needs an actor.
@@ -247,6 +260,11 @@ pub fn list(rows: &WorkingSet, after: Option<&str>, limit: usize) -> Result<Vec<
 /// The hub of this name, deleted or not.
 pub fn hub(rows: &WorkingSet, name: &str) -> Result<Option<HubView>, Needs> {
     Ok(Transaction::new(rows).get::<HubRow>(&hub_key(name))?.map(|row| row.view()))
+}
+
+/// Indexes a list of hubs, for callers that look up the hub of every placement.
+pub fn hubs_by_id(hubs: &[HubView]) -> BTreeMap<HubId, &HubView> {
+    hubs.iter().map(|hub| (hub.id, hub)).collect()
 }
 
 /// The time of the last applied entry. Catalog time never falls below it.

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::catalog::recovery::Founded;
+use crate::catalog::recovery::LineageStart;
 use crate::catalog::rows::{
     self, HubRow, PlacedRow, PlacementRow, ReplicaPart, hub_key, placed_key, placement_key,
 };
 use crate::catalog::{
     CATALOG, CreateHub, PlaceReplicas, Placed, PlacementPolicy, PlacementView, REPLICAS_MAX, REPLICAS_MIN,
-    REPLICAS_TARGET, Refusal, Reply, State, Survive, WITNESSES_FROM,
+    REPLICAS_TARGET, Refusal, Reply, State, Survive,
 };
-use crate::id::{HubId, PartitionId};
+use crate::id::{HubId, PartitionId, WITNESSES_FROM};
 use crate::mutants;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::serving::fencing::Fencing;
@@ -120,7 +120,7 @@ impl State<'_> {
         &mut self,
         (hub, partition): (HubId, PartitionId),
         node: u64,
-        founded: Founded,
+        founded: LineageStart,
     ) -> Loaded<()> {
         let before: Option<PlacementRow> = self.tx.get(&placement_key(hub, partition))?;
         if let Some(mut owner) = find_hub(&self.tx, hub)?.filter(|_| before.is_none()) {

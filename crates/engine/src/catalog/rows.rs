@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::backup::{BackupConfig, Origin, SetBackup};
-use super::recovery::Founded;
+use super::backup::{Origin, SetBackup};
+use super::recovery::LineageStart;
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{
-    AuditEventView, ClusterSettings, CredentialView, HubView, Mode, NodeState, NodeView, Outcome,
-    PlacementPolicy, PlacementView, REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive,
-    WITNESSES_FROM,
+    ClusterSettings, CredentialView, HubView, Mode, NodeState, NodeView, PlacementPolicy, PlacementView,
+    REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive,
 };
-use crate::id::{HubId, NodeId, PartitionId};
-use crate::partition::command::{Moment, RequestId};
+use crate::id::{HubId, NodeId, PartitionId, WITNESSES_FROM};
+use crate::partition::command::RequestId;
+use crate::partition::maintenance::BackupConfig;
 use crate::rows::{Key, KeyBuilder, Row};
 use crate::serving::fencing::Fencing;
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 pub(crate) const META: u8 = 0xc1;
 pub(crate) const HUB: u8 = 0xc2;
@@ -39,6 +39,8 @@ pub(crate) const REQUEST_AGE: u8 = 0xd5;
 pub(crate) const RESTORE: u8 = 0xd6;
 pub(crate) const RECOVERY: u8 = 0xd7;
 pub(crate) const SERVICE: u8 = 0xd8;
+pub(crate) const TRANSFER: u8 = 0xd9;
+pub(crate) const ERASURE: u8 = 0xda;
 pub(crate) const DRILLS: u8 = 0xf0;
 pub(crate) const DRILL_REPORT: u8 = 0xf1;
 pub(crate) const UPGRADE: u8 = 0xe8;
@@ -54,7 +56,7 @@ pub(crate) struct CatalogRow {
     #[prost(uint64, tag = "3")]
     pub(crate) index: u64,
     #[prost(message, optional, tag = "4")]
-    pub(crate) at: Option<Moment>,
+    pub(crate) at: Option<StoredTimestamp>,
     /// Invariant: the wrapping sum of `row_digest` over all other rows.
     #[prost(uint64, tag = "5")]
     pub(crate) digest: u64,
@@ -112,9 +114,9 @@ pub(crate) struct HubRow {
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) key: Bytes,
     #[prost(message, required, tag = "5")]
-    pub(crate) created: Moment,
+    pub(crate) created: StoredTimestamp,
     #[prost(message, optional, tag = "6")]
-    pub(crate) deleted: Option<Moment>,
+    pub(crate) deleted: Option<StoredTimestamp>,
     #[prost(enumeration = "Mode", tag = "7")]
     pub(crate) mode: i32,
     #[prost(enumeration = "Survive", tag = "8")]
@@ -143,6 +145,8 @@ pub(crate) struct HubRow {
     pub(crate) drill: u64,
     #[prost(string, repeated, tag = "191")]
     pub(crate) former_locations: Vec<String>,
+    #[prost(uint32, tag = "15")]
+    pub(crate) key_partitions: u32,
 }
 
 impl Row for HubRow {}
@@ -166,6 +170,7 @@ impl HubRow {
             backup: self.backup.clone().unwrap_or_default(),
             former_locations: self.former_locations.clone(),
             origin: self.origin.clone(),
+            key_partitions: self.key_partitions,
             replicas_target: self.target(),
             replicas_min: if self.replicas_min == 0 {
                 REPLICAS_MIN.min(self.target())
@@ -202,7 +207,7 @@ pub(crate) struct NodeRow {
     #[prost(enumeration = "NodeState", tag = "9")]
     pub(crate) state: i32,
     #[prost(message, required, tag = "10")]
-    pub(crate) joined: Moment,
+    pub(crate) joined: StoredTimestamp,
     /// The id of its last registration attempt.
     #[prost(bytes = "bytes", tag = "11")]
     pub(crate) join: Bytes,
@@ -257,7 +262,7 @@ pub(crate) struct PlacementRow {
     #[prost(uint64, repeated, tag = "4")]
     pub(crate) left: Vec<u64>,
     #[prost(message, optional, tag = "100")]
-    pub(crate) founded: Option<Founded>,
+    pub(crate) founded: Option<LineageStart>,
     #[prost(message, optional, boxed, tag = "115")]
     pub(crate) fencing: Option<Box<Fencing>>,
 }
@@ -322,9 +327,9 @@ pub(crate) struct CredentialRow {
     #[prost(string, repeated, tag = "4")]
     pub(crate) hubs: Vec<String>,
     #[prost(message, required, tag = "5")]
-    pub(crate) created: Moment,
+    pub(crate) created: StoredTimestamp,
     #[prost(message, optional, tag = "6")]
-    pub(crate) expires: Option<Moment>,
+    pub(crate) expires: Option<StoredTimestamp>,
     #[prost(string, tag = "7")]
     pub(crate) app: String,
 }
@@ -346,59 +351,6 @@ impl CredentialRow {
     }
 }
 
-/// An audit event, keyed by its number.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct AuditEventRow {
-    #[prost(uint64, tag = "1")]
-    pub(crate) number: u64,
-    #[prost(message, required, tag = "2")]
-    pub(crate) at: Moment,
-    #[prost(string, tag = "3")]
-    pub(crate) by: String,
-    #[prost(string, tag = "4")]
-    pub(crate) verb: String,
-    #[prost(string, tag = "5")]
-    pub(crate) on: String,
-    #[prost(string, tag = "6")]
-    pub(crate) detail: String,
-    #[prost(enumeration = "Outcome", tag = "7")]
-    pub(crate) outcome: i32,
-    #[prost(bytes = "bytes", tag = "8")]
-    pub(crate) hash: Bytes,
-}
-
-impl Row for AuditEventRow {}
-
-impl From<&AuditEventView> for AuditEventRow {
-    fn from(audit_event: &AuditEventView) -> Self {
-        Self {
-            number: audit_event.number,
-            at: audit_event.at.into(),
-            by: audit_event.by.clone(),
-            verb: audit_event.verb.clone(),
-            on: audit_event.on.clone(),
-            detail: audit_event.detail.clone(),
-            outcome: audit_event.outcome.into(),
-            hash: audit_event.hash.clone(),
-        }
-    }
-}
-
-impl AuditEventRow {
-    pub(crate) fn view(self) -> AuditEventView {
-        AuditEventView {
-            outcome: Outcome::try_from(self.outcome).unwrap_or(Outcome::Done),
-            number: self.number,
-            at: self.at.into(),
-            by: self.by,
-            verb: self.verb,
-            on: self.on,
-            detail: self.detail,
-            hash: self.hash,
-        }
-    }
-}
-
 /// A stored reply, keyed by request id.
 impl Row for WireReply {}
 
@@ -408,7 +360,7 @@ pub(crate) struct RequestAgeRow {
     #[prost(message, required, tag = "1")]
     pub(crate) request: RequestId,
     #[prost(message, required, tag = "2")]
-    pub(crate) at: Moment,
+    pub(crate) at: StoredTimestamp,
 }
 
 impl Row for RequestAgeRow {}

@@ -1,4 +1,4 @@
-//! Cluster settings: the cluster version (*edition*), the change lock and two-person approval.
+//! Cluster settings: the cluster version, the change lock and two-person approval.
 //!
 //! The cluster version determines which commands and messages all nodes support. A locked cluster is
 //! changed only by plans.
@@ -13,7 +13,7 @@
 //! A new node refuses a command above the cluster's cluster version and an old node skips it. Neither
 //! changes any row, so mixed-version replicas agree. A new *field* is different: an old node would
 //! execute the command without it. The proposer must therefore check its policy first. To add a
-//! command or field, raise [`CLUSTER_VERSION`] (once per release) and return that number from `Command::policy`.
+//! command or field, raise `CLUSTER_VERSION` (once per release) and return that number from `Command::policy`.
 
 use std::collections::BTreeSet;
 
@@ -21,12 +21,6 @@ use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{AuditCheckpoint, Refusal, Reply, State};
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// The highest cluster version that this build supports. Policies and the `…_SINCE` constants gate
-/// features on it.
-pub const CLUSTER_VERSION: u32 = 7;
-/// The version that a cluster uses until its nodes agree on a later one. Edition 2 nodes report it
-/// when joining.
-pub const CLUSTER_VERSION_OLDEST: u32 = 1;
 /// First cluster version with request ids on changes. An older node would execute a retry again.
 pub const REQUESTS_SINCE: u32 = 3;
 /// First cluster version in which a policy may keep a site that no longer has nodes.
@@ -38,7 +32,7 @@ pub const UNDELETE_DRAINED_SINCE: u32 = 4;
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ClusterSettings {
-    /// The cluster version that all nodes support. 0, in data that predates editions, means 1.
+    /// The cluster version that all nodes support. 0, in data that predates cluster versions, means 1.
     #[prost(uint32, tag = "1")]
     pub agreed: u32,
     /// Counts changes to the state that plans manage, from cluster version 2 on.
@@ -62,6 +56,12 @@ pub struct ClusterSettings {
     /// Whether a node has had a backup encryption key. The nodes without one then upload no data.
     #[prost(bool, tag = "8")]
     pub encrypts_backups: bool,
+    /// How many audit events it has imported from the cluster that it was restored from.
+    #[prost(uint64, tag = "9")]
+    pub audit_imported: u64,
+    /// The number of unfinished erasures.
+    #[prost(uint32, tag = "10")]
+    pub erasures: u32,
     /// Counts changes of rolling upgrades. Nodes read them when it moves.
     #[prost(uint64, tag = "150")]
     pub upgrades_version: u64,

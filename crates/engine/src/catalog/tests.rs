@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::cluster_version::CLUSTER_VERSION;
 use crate::id::HubId;
 use crate::limits::CALL_WINDOW_SECONDS;
 use crate::partition::command::RequestId;

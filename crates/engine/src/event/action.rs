@@ -8,7 +8,7 @@ use crate::event::{
     EntityLockRequested, EntityOperationCalled, EntityOperationSignaled, EntityUnlockSent, FailureDetails,
     HistoryEvent, OrchestrationInstance, TraceContext,
 };
-use crate::partition::command::Moment;
+use crate::time::StoredTimestamp;
 
 /// An action requested by an orchestration.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -107,7 +107,7 @@ pub struct CreateSubOrchestration {
 pub struct CreateTimer {
     /// When it is due.
     #[prost(message, optional, tag = "1")]
-    pub fire_at: Option<Moment>,
+    pub fire_at: Option<StoredTimestamp>,
 }
 
 /// Send an event to another instance.

@@ -4,7 +4,7 @@
 //! compile there.
 
 use crate::event::{CodeVersion, ScheduleTask};
-use crate::partition::command::Moment;
+use crate::time::StoredTimestamp;
 use crate::wire::{put_nested, put_optional, put_signed, put_string};
 
 // Field numbers of `EventKind`.
@@ -15,20 +15,20 @@ const ORCHESTRATOR_STARTED: u32 = 14;
 /// An `event_id` of -1: the event confirms no action.
 const NO_ACTION: [u8; 11] = [0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
 
-fn put_timestamp(out: &mut Vec<u8>, at: Moment) {
+fn put_timestamp(out: &mut Vec<u8>, at: StoredTimestamp) {
     put_nested(out, 2, |out| {
         put_signed(out, 1, at.seconds);
         put_signed(out, 2, at.nanos.into());
     });
 }
 
-pub(crate) fn orchestrator_started(out: &mut Vec<u8>, at: Moment, version: Option<&CodeVersion>) {
+pub(crate) fn orchestrator_started(out: &mut Vec<u8>, at: StoredTimestamp, version: Option<&CodeVersion>) {
     out.extend_from_slice(&NO_ACTION);
     put_timestamp(out, at);
     put_nested(out, ORCHESTRATOR_STARTED, |out| put_optional(out, 1, version));
 }
 
-pub(crate) fn task_scheduled(out: &mut Vec<u8>, at: Moment, id: i32, action: &ScheduleTask) {
+pub(crate) fn task_scheduled(out: &mut Vec<u8>, at: StoredTimestamp, id: i32, action: &ScheduleTask) {
     put_signed(out, 1, id.into());
     put_timestamp(out, at);
     put_nested(out, TASK_SCHEDULED, |out| {
@@ -45,7 +45,13 @@ pub(crate) fn task_scheduled(out: &mut Vec<u8>, at: Moment, id: i32, action: &Sc
     });
 }
 
-pub(crate) fn task_completed(out: &mut Vec<u8>, at: Moment, task: i32, result: Option<&String>, site: &str) {
+pub(crate) fn task_completed(
+    out: &mut Vec<u8>,
+    at: StoredTimestamp,
+    task: i32,
+    result: Option<&String>,
+    site: &str,
+) {
     out.extend_from_slice(&NO_ACTION);
     put_timestamp(out, at);
     put_nested(out, TASK_COMPLETED, |out| {
@@ -64,17 +70,17 @@ mod tests {
         EventKind, HistoryEvent, OrchestratorStarted, TaskCompleted, TaskScheduled, TraceContext,
     };
 
-    fn for_each_case(check: impl Fn(Moment, i32, Option<String>)) {
+    fn for_each_case(check: impl Fn(StoredTimestamp, i32, Option<String>)) {
         for (seconds, nanos) in [(0, 0), (1_800_000_000, 999_999_999), (-1, -1)] {
             for id in [0, 1, -1, i32::MAX] {
                 for length in [None, Some(0), Some(5), Some(124), Some(20_000)] {
-                    check(Moment { seconds, nanos }, id, length.map(|length| "x".repeat(length)));
+                    check(StoredTimestamp { seconds, nanos }, id, length.map(|length| "x".repeat(length)));
                 }
             }
         }
     }
 
-    fn derived(event_id: i32, at: Moment, kind: EventKind) -> Vec<u8> {
+    fn derived(event_id: i32, at: StoredTimestamp, kind: EventKind) -> Vec<u8> {
         HistoryEvent { event_id, timestamp: Some(at), kind: Some(kind) }.encode_to_vec()
     }
 

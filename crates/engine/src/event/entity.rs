@@ -1,7 +1,7 @@
 //! History events for entity requests and responses, with the protocol's field numbers.
 
 use crate::event::{FailureDetails, TraceContext};
-use crate::partition::command::Moment;
+use crate::time::StoredTimestamp;
 
 /// An entity was signalled.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -14,7 +14,7 @@ pub struct EntityOperationSignaled {
     pub operation: String,
     /// The earliest time to run.
     #[prost(message, optional, tag = "3")]
-    pub scheduled_time: Option<Moment>,
+    pub scheduled_time: Option<StoredTimestamp>,
     /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "4")]
     pub input: Option<String>,
@@ -38,7 +38,7 @@ pub struct EntityOperationCalled {
     pub operation: String,
     /// The earliest time to run.
     #[prost(message, optional, tag = "3")]
-    pub scheduled_time: Option<Moment>,
+    pub scheduled_time: Option<StoredTimestamp>,
     /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "4")]
     pub input: Option<String>,

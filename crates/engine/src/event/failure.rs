@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::limits;
-use crate::partition::command::Moment;
 use crate::payload::has_mark;
+use crate::time::StoredTimestamp;
 
 /// A failure, kept in full because SDKs decide on retries by its type and properties.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -62,7 +62,7 @@ pub struct OrchestrationTraceContext {
     pub span_id: Option<String>,
     /// When the span began.
     #[prost(message, optional, tag = "2")]
-    pub span_start_time: Option<Moment>,
+    pub span_start_time: Option<StoredTimestamp>,
 }
 
 impl FailureDetails {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, TraceContext};
-use crate::partition::command::Moment;
+use crate::time::StoredTimestamp;
 
 /// An instance and one of its executions.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -53,7 +53,7 @@ pub struct ExecutionStarted {
     pub parent_instance: Option<ParentInstanceInfo>,
     /// The earliest time to run.
     #[prost(message, optional, tag = "6")]
-    pub scheduled_start_timestamp: Option<Moment>,
+    pub scheduled_start_timestamp: Option<StoredTimestamp>,
     /// W3C trace context of the cause.
     #[prost(message, optional, tag = "7")]
     pub parent_trace_context: Option<TraceContext>,
@@ -189,7 +189,7 @@ pub struct SubOrchestrationInstanceFailed {
 pub struct TimerCreated {
     /// When it is due.
     #[prost(message, optional, tag = "1")]
-    pub fire_at: Option<Moment>,
+    pub fire_at: Option<StoredTimestamp>,
 }
 
 /// A timer is due.
@@ -197,7 +197,7 @@ pub struct TimerCreated {
 pub struct TimerFired {
     /// When it is due.
     #[prost(message, optional, tag = "1")]
-    pub fire_at: Option<Moment>,
+    pub fire_at: Option<StoredTimestamp>,
     /// The creating action's id.
     #[prost(int32, tag = "2")]
     pub timer_id: i32,
@@ -340,13 +340,13 @@ pub struct OrchestrationState {
     pub orchestration_status: i32,
     /// The earliest time to run.
     #[prost(message, optional, tag = "5")]
-    pub scheduled_start_timestamp: Option<Moment>,
+    pub scheduled_start_timestamp: Option<StoredTimestamp>,
     /// When it was created.
     #[prost(message, optional, tag = "6")]
-    pub created_timestamp: Option<Moment>,
+    pub created_timestamp: Option<StoredTimestamp>,
     /// When it last changed.
     #[prost(message, optional, tag = "7")]
-    pub last_updated_timestamp: Option<Moment>,
+    pub last_updated_timestamp: Option<StoredTimestamp>,
     /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "8")]
     pub input: Option<String>,
@@ -364,7 +364,7 @@ pub struct OrchestrationState {
     pub execution_id: Option<String>,
     /// When it ended.
     #[prost(message, optional, tag = "13")]
-    pub completed_timestamp: Option<Moment>,
+    pub completed_timestamp: Option<StoredTimestamp>,
     /// The calling orchestration.
     #[prost(message, optional, tag = "14")]
     pub parent_instance_id: Option<String>,

@@ -12,7 +12,7 @@ mod kinds;
 mod peek;
 mod texts;
 
-use crate::partition::command::Moment;
+use crate::time::StoredTimestamp;
 
 pub use action::*;
 pub use entity::*;
@@ -29,7 +29,7 @@ pub struct HistoryEvent {
     pub event_id: i32,
     /// When it was recorded.
     #[prost(message, optional, tag = "2")]
-    pub timestamp: Option<Moment>,
+    pub timestamp: Option<StoredTimestamp>,
     /// The variant and its data.
     #[prost(
         oneof = "EventKind",

@@ -6,9 +6,9 @@
 use crate::event::{Action, ActionKind, EntityMessage, EventKind, HistoryEvent};
 
 /// Calls `visit` for each payload of an event, stopping at the first error.
-pub fn visit_event<E>(
-    event: &mut HistoryEvent,
-    visit: &mut impl FnMut(&mut String) -> Result<(), E>,
+pub fn visit_event<'a, E>(
+    event: &'a mut HistoryEvent,
+    visit: &mut impl FnMut(&'a mut String) -> Result<(), E>,
 ) -> Result<(), E> {
     let text = match &mut event.kind {
         Some(EventKind::ExecutionStarted(event)) => &mut event.input,

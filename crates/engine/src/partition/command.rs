@@ -7,8 +7,10 @@
 //! validates a command when it builds it. `apply` assumes that it is well formed, and returns a
 //! refusal if the state does not allow it.
 
+pub use crate::partition::apply::cancel_activity::{CANCELLATION_SINCE, CancelActivity};
+pub use crate::partition::apply::carried_events::CarriedEvents;
 pub(crate) use crate::partition::redelivery::Unread;
-pub use crate::partition::redelivery::{ForwardEvents, Redelivery, Withheld};
+pub use crate::partition::redelivery::{BufferedEvent, ForwardEvents, Redelivery};
 pub use crate::partition::rerun::{ChildRewind, RESET_SINCE, ResetPoint, Restart, Rewind, RewindChild};
 
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use crate::id::Text;
 use crate::partition::collections::Transact;
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{
-    AcknowledgeFeed, ConfigureFeed, ReportBackup, ResendEvents, TellOfLease,
+    AcknowledgeFeed, AppendLeaseEvents, ConfigureFeed, ReportBackup, ResendEvents,
 };
 use crate::partition::import::ImportInstance;
 use crate::partition::maintenance::Maintain;
@@ -30,46 +32,24 @@ pub use crate::partition::replay_check::{HOLDING_SINCE, ReplayCheck};
 pub use crate::partition::request::RequestId;
 use crate::partition::schedules::command::{ChangeSchedule, FireSchedule, PutSchedule};
 pub use crate::partition::singletons::HoldSingleton;
-use crate::time::Timestamp;
+use crate::partition::transfer::Install;
+use crate::time::StoredTimestamp;
 
 /// An entry in a partition's log. Its [`crate::id::LogId`] is assigned by the log and is not a field.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
     /// When the leader proposed it: `max(previous at, leader's clock)`.
     #[prost(message, required, tag = "1")]
-    pub at: Moment,
-    /// The cluster version at proposal time, whose rules always apply to this entry; 0 for editions before 4.
+    pub at: StoredTimestamp,
+    /// The cluster version at proposal time, whose rules always apply to this entry; 0 for versions before 4.
     #[prost(uint32, tag = "2")]
     pub cluster_version: u32,
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 220, 240, 260, 261"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 220, 240, 260, 261, 97, 266"
     )]
     pub command: Option<Command>,
-}
-
-/// A [`Timestamp`] as it is stored.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Moment {
-    /// Seconds since 1970.
-    #[prost(int64, tag = "1")]
-    pub seconds: i64,
-    /// Nanoseconds within the second.
-    #[prost(int32, tag = "2")]
-    pub nanos: i32,
-}
-
-impl From<Timestamp> for Moment {
-    fn from(time: Timestamp) -> Self {
-        Self { seconds: time.seconds(), nanos: time.nanos() }
-    }
-}
-
-impl From<Moment> for Timestamp {
-    fn from(moment: Moment) -> Self {
-        Self::new(moment.seconds, moment.nanos)
-    }
 }
 
 /// Everything that changes a partition. 10–29 clients, 30–49 workers, 50–69 peers, 70–89 the leader.
@@ -90,6 +70,9 @@ pub enum Command {
     /// Client: end an instance.
     #[prost(message, tag = "14")]
     Terminate(Terminate),
+    /// Client: cancel an open activity. From cluster version 7 on.
+    #[prost(message, tag = "266")]
+    CancelActivity(CancelActivity),
     /// Client: remove a finished instance.
     #[prost(message, tag = "15")]
     Purge(Purge),
@@ -185,7 +168,7 @@ pub enum Command {
     FireSchedule(FireSchedule),
     /// Leader: append lease events to the feed.
     #[prost(message, tag = "83")]
-    TellOfLease(TellOfLease),
+    AppendLeaseEvents(AppendLeaseEvents),
     /// Leader: an entity batch that no worker can finish.
     #[prost(message, tag = "85")]
     MarkEntityStuck(MarkEntityStuck),
@@ -198,6 +181,9 @@ pub enum Command {
     /// Operator: restore one instance or entity. From cluster version 5 on.
     #[prost(message, tag = "95")]
     ImportInstance(ImportInstance),
+    /// Operator: fill a partition of an incoming hub. From cluster version 7 on.
+    #[prost(message, tag = "97")]
+    Install(Install),
     /// Leader: the state of the hub's backup, for the feed. From cluster version 5 on.
     #[prost(message, tag = "96")]
     ReportBackup(ReportBackup),
@@ -229,13 +215,16 @@ pub struct StartOrchestration {
     pub tags: BTreeMap<String, String>,
     /// The instance stays pending until this time, if it is later than the entry's `at`.
     #[prost(message, optional, tag = "8")]
-    pub scheduled_start: Option<Moment>,
+    pub scheduled_start: Option<StoredTimestamp>,
     /// How to treat an existing instance with this id.
     #[prost(message, optional, tag = "9")]
     pub reuse: Option<ReusePolicy>,
     /// W3C trace context, passed through.
     #[prost(message, optional, tag = "10")]
     pub trace: Option<TraceContext>,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 /// Statuses in which an existing instance may be replaced by a new one of the same id.
@@ -262,6 +251,12 @@ pub struct RaiseEvent {
     /// JSON text.
     #[prost(string, optional, tag = "4")]
     pub input: Option<String>,
+    /// Applied first, and ignored if the id is in use. It has this instance and no request id. From cluster version 7 on.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub or_start: Option<Box<StartOrchestration>>,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 /// Suspends an instance. A turn in flight completes, but no further turn is dispatched.
@@ -276,6 +271,9 @@ pub struct Suspend {
     /// A reason, for display.
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 /// Resumes a suspended or stuck instance.
@@ -290,6 +288,9 @@ pub struct Resume {
     /// A reason, for display.
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 /// Asks an instance to end; its worker confirms, or the leader forces it.
@@ -307,6 +308,9 @@ pub struct Terminate {
     /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "4")]
     pub recursive: bool,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 /// Removes a finished instance: history, values, index entries. A running one is left alone.
@@ -337,10 +341,10 @@ pub struct PurgeFilter {
     pub statuses: Vec<i32>,
     /// Inclusive lower bound of the creation time.
     #[prost(message, optional, tag = "2")]
-    pub created_from: Option<Moment>,
+    pub created_from: Option<StoredTimestamp>,
     /// Exclusive upper bound of the creation time.
     #[prost(message, optional, tag = "3")]
-    pub created_to: Option<Moment>,
+    pub created_to: Option<StoredTimestamp>,
     /// Minimum time between the instance's end and the entry.
     #[prost(uint64, tag = "4")]
     pub ended_for_seconds: u64,
@@ -378,7 +382,7 @@ pub struct CompleteOrchestrationTurn {
     pub turn: u64,
     /// The timestamp of the turn's `OrchestratorStarted`: recorded in history exactly as sent.
     #[prost(message, required, tag = "5")]
-    pub started_at: Moment,
+    pub started_at: StoredTimestamp,
     /// How many inbox events the turn was given, `OrchestratorStarted` not counted.
     #[prost(uint32, tag = "6")]
     pub delivered: u32,
@@ -409,6 +413,9 @@ pub struct CompleteOrchestrationTurn {
     /// From cluster version 7.
     #[prost(message, optional, tag = "220")]
     pub quirks: Option<WorkerQuirks>,
+    /// Replaces the events that its continue-as-new carries over. Set by the leader, from cluster version 7 on.
+    #[prost(message, optional, boxed, tag = "221")]
+    pub carried: Option<Box<CarriedEvents>>,
 }
 
 /// Turn results that share an entry. Each is applied or refused as if it were alone, in this order.

@@ -39,6 +39,8 @@ pub enum Effect {
         name: Text,
         /// Its version, or its orchestration's where it has none: for matching only.
         version: Text,
+        /// It is not to be delivered again. The leader proposes `MarkStuck` once no worker runs it.
+        is_cancelled: bool,
     },
     /// An entity has operations to hand to a worker: [`Durability::Proposed`]. Offered again after
     /// each batch that leaves something in the mailbox.
@@ -85,11 +87,12 @@ pub enum Effect {
         /// All messages up to and including this sequence number.
         upto: u64,
     },
-    /// Notifies waiters that an instance changed status or was removed: [`Durability::Committed`].
+    /// Notifies waiters that an instance changed status or was removed, or that an entity answered a client's call:
+    /// [`Durability::Committed`].
     InstanceChanged {
         /// The instance id.
         instance: InstanceId,
-        /// The new status; `None` if it was removed.
+        /// The new status; `None` if it was removed, and for an entity.
         status: Option<StatusName>,
     },
     /// A timer is due then: [`Durability::Proposed`]. The leader proposes `FireTimers` at that time.

@@ -21,6 +21,7 @@ use crate::partition::state::activities::DETACHED;
 use crate::partition::state::children::{ChildRow, ChildStatus};
 use crate::partition::state::history::read_chunk;
 use crate::partition::state::inbox::InboxItem;
+use crate::partition::state::index::Index;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
 use crate::partition::state::listed::Listed;
@@ -106,7 +107,7 @@ impl std::error::Error for Violation {}
 
 /// The first invariant that does not hold. Every row must be in memory.
 pub fn check(rows: &WorkingSet) -> Option<Violation> {
-    let all = Everything { rows };
+    let all = PartitionRows { rows };
     let one = [
         digest_matches_rows,
         counts_match_instances,
@@ -119,7 +120,7 @@ pub fn check(rows: &WorkingSet) -> Option<Violation> {
     let more = [timers_are_two_rows, outbox_until_acknowledged, finished_lists_ended, terminations_are_found];
     let more = more
         .into_iter()
-        .chain([lists_match_statuses as fn(&Everything) -> Option<Violation>, indexes_match_instances]);
+        .chain([lists_match_statuses as fn(&PartitionRows) -> Option<Violation>, indexes_match_instances]);
     let entities = [entities_are_something, mailbox_is_whole, locks_are_found, free_entities_are_taken];
     let payloads = [payloads_are_counted, payloads_are_whole, idle_payloads_are_found];
     let each = [
@@ -140,25 +141,25 @@ pub fn check(rows: &WorkingSet) -> Option<Violation> {
 
 /// Checks the rows that the last entry changed, as far as possible without loading others.
 pub fn check_changed(rows: &WorkingSet) -> Option<Violation> {
-    let all = Everything { rows };
+    let all = PartitionRows { rows };
     let instances = rows.changed().filter_map(|(key, value)| instance(key, value?));
     instances.map(|instance| tails_exist(&all, &instance)).find_map(|violation| violation)
 }
 
-fn schedules_are_two_rows(all: &Everything) -> Option<Violation> {
+fn schedules_are_two_rows(all: &PartitionRows) -> Option<Violation> {
     schedules::invariants::schedules_are_two_rows(all.rows).map(Violation::SchedulesAreTwoRows)
 }
 
-fn ticks_never_early(all: &Everything) -> Option<Violation> {
+fn ticks_never_early(all: &PartitionRows) -> Option<Violation> {
     schedules::invariants::ticks_never_early(all.rows).map(Violation::TicksNeverEarly)
 }
 
-fn feed_is_contiguous(all: &Everything) -> Option<Violation> {
+fn feed_is_contiguous(all: &PartitionRows) -> Option<Violation> {
     feed::invariants::feed_is_contiguous(all.rows).map(Violation::FeedIsContiguous)
 }
 
 /// The rows of a partition, table by table.
-pub(crate) struct Everything<'a> {
+pub(crate) struct PartitionRows<'a> {
     rows: &'a WorkingSet,
 }
 
@@ -168,7 +169,7 @@ fn instance(key: &Key, bytes: &Bytes) -> Option<Instance> {
         .then(|| Instance::from_row(InstanceId::trusted(id), decode::<InstanceRow>(bytes).into()))
 }
 
-impl Everything<'_> {
+impl PartitionRows<'_> {
     pub(crate) fn table_rows(&self, builder: KeyBuilder) -> impl Iterator<Item = (&Key, &Bytes)> {
         self.rows.between(&builder.clone().key(), &builder.end())
     }
@@ -220,14 +221,14 @@ pub(crate) fn unless(
     (!holds).then(|| violation(what()))
 }
 
-fn digest_matches_rows(all: &Everything) -> Option<Violation> {
+fn digest_matches_rows(all: &PartitionRows) -> Option<Violation> {
     let rows = all.rows.iter().filter(|(key, _)| key.table() != keys::META);
     let sum = rows.fold(0_u64, |sum, (key, value)| sum.wrapping_add(row_digest(key, value)));
     let kept = all.meta().digest;
     unless(sum == kept, Violation::DigestMatchesRows, || format!("kept {kept:#x}, rows {sum:#x}"))
 }
 
-fn counts_match_instances(all: &Everything) -> Option<Violation> {
+fn counts_match_instances(all: &PartitionRows) -> Option<Violation> {
     let mut counts = CountsRow::default();
     for instance in all.instances() {
         *counts.of(instance.status().shown()) += 1;
@@ -239,7 +240,7 @@ fn counts_match_instances(all: &Everything) -> Option<Violation> {
     unless(kept == found, Violation::CountsMatchInstances, || format!("kept {kept:?}, found {found:?}"))
 }
 
-fn numbers_are_unique(all: &Everything) -> Option<Violation> {
+fn numbers_are_unique(all: &PartitionRows) -> Option<Violation> {
     let mut seen = BTreeSet::new();
     let numbers = all.instances().flat_map(|instance| [instance.row.number, instance.row.life]);
     let families = all.instances().map(|instance| instance.row.family).filter(|family| *family != 0);
@@ -253,7 +254,7 @@ fn numbers_are_unique(all: &Everything) -> Option<Violation> {
     })
 }
 
-fn timers_are_two_rows(all: &Everything) -> Option<Violation> {
+fn timers_are_two_rows(all: &PartitionRows) -> Option<Violation> {
     let due = all.table_rows(KeyBuilder::table(keys::TIMER_DUE)).map(|(_, bytes)| {
         let row: DueRow = decode(bytes);
         keys::timer(row.number, row.task())
@@ -266,7 +267,7 @@ fn timers_are_two_rows(all: &Everything) -> Option<Violation> {
     })
 }
 
-fn outbox_until_acknowledged(all: &Everything) -> Option<Violation> {
+fn outbox_until_acknowledged(all: &PartitionRows) -> Option<Violation> {
     let mut expected = BTreeSet::new();
     for (key, bytes) in all.table_rows(KeyBuilder::table(keys::OUTBOX_CURSOR)) {
         let to =
@@ -281,7 +282,7 @@ fn outbox_until_acknowledged(all: &Everything) -> Option<Violation> {
     unless(odd.is_none(), Violation::OutboxUntilAcknowledged, || format!("{odd:?}"))
 }
 
-fn finished_lists_ended(all: &Everything) -> Option<Violation> {
+fn finished_lists_ended(all: &PartitionRows) -> Option<Violation> {
     let ended = all.instances().filter_map(|i| Some(keys::finished(i.status().ended_at()?, &i.id)));
     let expected: BTreeSet<Key> = ended.collect();
     let kept: BTreeSet<Key> =
@@ -290,7 +291,7 @@ fn finished_lists_ended(all: &Everything) -> Option<Violation> {
     unless(odd.is_none(), Violation::FinishedListsEnded, || format!("{odd:?}"))
 }
 
-fn lists_match_statuses(all: &Everything) -> Option<Violation> {
+fn lists_match_statuses(all: &PartitionRows) -> Option<Violation> {
     let listed = all.instances().filter_map(|i| {
         let list = Listed::of(i.status().shown())?;
         Some(keys::listed(list.number(), &i.id))
@@ -302,18 +303,21 @@ fn lists_match_statuses(all: &Everything) -> Option<Violation> {
     unless(odd.is_none(), Violation::ListsMatchStatuses, || format!("{odd:?}"))
 }
 
-fn indexes_match_instances(all: &Everything) -> Option<Violation> {
+fn indexes_match_instances(all: &PartitionRows) -> Option<Violation> {
     let meta = all.meta();
-    let expected: BTreeSet<Key> =
-        all.instances().filter(|i| meta.indexes(&i.id)).flat_map(|i| i.index_keys()).collect();
-    let rows =
-        [keys::BY_STATE, keys::BY_NAME].into_iter().flat_map(|it| all.table_rows(KeyBuilder::table(it)));
+    let mut expected = BTreeSet::new();
+    for instance in all.instances() {
+        let covering = Index::ALL.into_iter().filter(|index| meta.indexes(*index, &instance.id));
+        expected.extend(covering.flat_map(|index| instance.index_keys(index)));
+    }
+    let tables = [keys::BY_STATE, keys::BY_NAME, keys::BY_TAG];
+    let rows = tables.into_iter().flat_map(|it| all.table_rows(KeyBuilder::table(it)));
     let kept: BTreeSet<Key> = rows.map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::IndexesMatchInstances, || format!("{odd:?}"))
 }
 
-fn terminations_are_found(all: &Everything) -> Option<Violation> {
+fn terminations_are_found(all: &PartitionRows) -> Option<Violation> {
     let waits = |instance: &Instance| matches!(instance.status(), Status::Terminating(_));
     let expected: BTreeSet<Key> = all.instances().filter(waits).map(|i| keys::termination(&i.id)).collect();
     let kept: BTreeSet<Key> =
@@ -322,7 +326,7 @@ fn terminations_are_found(all: &Everything) -> Option<Violation> {
     unless(odd.is_none(), Violation::TerminationsAreFound, || format!("{odd:?}"))
 }
 
-fn unconfirmed_are_queued(all: &Everything) -> Option<Violation> {
+fn unconfirmed_are_queued(all: &PartitionRows) -> Option<Violation> {
     let queued = all.instances().filter_map(|i| i.row.unconfirmed).filter(|it| !it.is_rechecking());
     let expected: BTreeSet<Key> = queued.map(|it| keys::unconfirmed(it.place)).collect();
     let kept: BTreeSet<Key> =
@@ -331,7 +335,7 @@ fn unconfirmed_are_queued(all: &Everything) -> Option<Violation> {
     unless(odd.is_none(), Violation::UnconfirmedAreQueued, || format!("{odd:?}"))
 }
 
-fn history_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn history_is_whole(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let head = instance.row.history.unwrap_or_default();
     let chunks: Vec<&Bytes> =
         all.table_rows(keys::of(keys::HISTORY, instance.row.number)).map(|(_, chunk)| chunk).collect();
@@ -345,7 +349,7 @@ fn history_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> 
     })
 }
 
-fn inbox_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn inbox_is_whole(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let head = instance.row.inbox.unwrap_or_default();
     let rows = all.table_rows(keys::of(keys::INBOX, instance.row.life));
     let found: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
@@ -356,7 +360,7 @@ fn inbox_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {
     unless(holds, Violation::InboxIsWhole, || format!("{}: {head:?}, {items} events, {found:?}", instance.id))
 }
 
-fn one_outcome_per_task(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn one_outcome_per_task(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     // Scheduling adds one and a result subtracts one. Ids are reused, so a count is needed.
     let mut open: BTreeMap<(&str, i32), i64> = BTreeMap::new();
     for event in all.events(&instance.row) {
@@ -382,7 +386,7 @@ fn one_outcome_per_task(all: &Everything, instance: &Instance) -> Option<Violati
     unless(twice.is_none(), Violation::OneOutcomePerTask, || format!("{}: {twice:?}", instance.id))
 }
 
-fn timers_never_early(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn timers_never_early(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let early = all.events(&instance.row).into_iter().find(|event| match &event.kind {
         Some(EventKind::TimerFired(fired)) => {
             event.timestamp.map(Timestamp::from) < fired.fire_at.map(Timestamp::from)
@@ -392,7 +396,7 @@ fn timers_never_early(all: &Everything, instance: &Instance) -> Option<Violation
     unless(early.is_none(), Violation::TimersNeverEarly, || format!("{}: {early:?}", instance.id))
 }
 
-fn orchestration_clock_rises(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn orchestration_clock_rises(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let history = all.history(&instance.row).into_iter();
     let started = history.filter(|event| matches!(event.kind, Some(EventKind::OrchestratorStarted(_))));
     let times: Vec<Timestamp> = started.filter_map(|event| event.timestamp.map(Timestamp::from)).collect();
@@ -400,7 +404,7 @@ fn orchestration_clock_rises(all: &Everything, instance: &Instance) -> Option<Vi
     unless(back.is_none(), Violation::OrchestrationClockRises, || format!("{}: {back:?}", instance.id))
 }
 
-fn one_start_per_execution(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn one_start_per_execution(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let events = all.events(&instance.row);
     let starts =
         events.iter().filter(|event| matches!(event.kind, Some(EventKind::ExecutionStarted(_)))).count();
@@ -409,7 +413,7 @@ fn one_start_per_execution(all: &Everything, instance: &Instance) -> Option<Viol
     unless(holds, Violation::OneStartPerExecution, || format!("{}: {starts} starts", instance.id))
 }
 
-fn open_tasks_are_counted(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn open_tasks_are_counted(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let row = &instance.row;
     let count = |table| all.table_rows(keys::of(table, row.number)).count();
     let children: Vec<ChildRow> =
@@ -423,7 +427,7 @@ fn open_tasks_are_counted(all: &Everything, instance: &Instance) -> Option<Viola
     })
 }
 
-fn ended_is_quiet(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn ended_is_quiet(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let row = &instance.row;
     let quiet = row.inbox.is_none() && row.open_activities + row.open_timers + row.open_children == 0;
     let ends = all
@@ -437,7 +441,7 @@ fn ended_is_quiet(all: &Everything, instance: &Instance) -> Option<Violation> {
 
 /// The part of `HistoryIsWhole` and `InboxIsWhole` that needs no other row: the last chunks are not
 /// known to be absent, and none is known behind them.
-fn tails_exist(all: &Everything, instance: &Instance) -> Option<Violation> {
+fn tails_exist(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let row = &instance.row;
     let absent = |key: &Key| matches!(all.rows.cell(key), Some(None));
     let chunks = row.history.map_or(0, |history| history.chunks());

@@ -4,10 +4,12 @@
 //! [`outstanding`] derives unfinished effects from the rows, and [`view`] holds the queries.
 
 pub(crate) mod apply;
+pub mod callers;
 pub mod collections;
 pub mod command;
 pub mod effect;
 pub mod entities;
+pub mod erasure;
 mod family;
 pub mod feed;
 pub mod import;
@@ -15,8 +17,10 @@ pub mod invariants;
 mod listing;
 pub mod maintenance;
 mod message;
+mod open_activities;
 mod outstanding;
 mod past_reply;
+mod payload_fields;
 mod payloads;
 pub mod purges;
 mod quirks;
@@ -30,11 +34,15 @@ pub mod schedules;
 pub mod search;
 pub mod singletons;
 pub(crate) mod state;
+pub mod transfer;
 pub mod view;
 mod waiting;
 
+pub use apply::hold::replay_mismatch;
 pub use apply::rewind::{descendants as reset_descendants, preview as rewind_preview};
 pub use outstanding::{Cursor, outstanding};
+pub use state::meta::DIGEST_ROW;
+pub use state::past::without_input;
 pub use state::status::StatusName;
 
 use crate::id::LogId;
@@ -50,7 +58,7 @@ use crate::time::Timestamp;
 pub fn needs(command: &Command, at: Timestamp, rows: &WorkingSet) -> Needs {
     // The position only names new rows, which never need loading, so any position will do.
     let id = next_id(rows);
-    id.and_then(|id| apply::run(rows, id, at, crate::catalog::CLUSTER_VERSION, command))
+    id.and_then(|id| apply::run(rows, id, at, crate::cluster_version::CLUSTER_VERSION, command))
         .err()
         .unwrap_or_default()
 }

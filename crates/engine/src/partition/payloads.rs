@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::partition::command::Command;
-use crate::partition::invariants::{Everything, Violation, unless};
+use crate::partition::invariants::{PartitionRows, Violation, unless};
 use crate::partition::state::keys;
 use crate::partition::state::payloads::PayloadRow;
-use crate::payload::{PayloadHash, references};
+use crate::payload::{PayloadHash, packed, references};
 use crate::rows::{Key, KeyBuilder, decode};
 
 /// Uploads part of a large payload, ahead of the entry that references it. Parts are identified by hash and offset, so
@@ -26,7 +26,7 @@ pub struct StorePayload {
     /// The part's offset, never beyond the bytes already stored.
     #[prost(uint32, tag = "3")]
     pub offset: u32,
-    /// The part.
+    /// The part, which may be [`packed`].
     #[prost(bytes = "bytes", tag = "4")]
     pub part: Bytes,
     /// How long from now the payload is retained even if unreferenced.
@@ -44,12 +44,12 @@ fn hash_of(key: &Key) -> Option<PayloadHash> {
     key.as_bytes().get(1..33).and_then(PayloadHash::from_slice)
 }
 
-fn payloads<'a>(all: &'a Everything) -> impl Iterator<Item = (PayloadHash, PayloadRow)> + use<'a> {
+fn payloads<'a>(all: &'a PartitionRows) -> impl Iterator<Item = (PayloadHash, PayloadRow)> + use<'a> {
     let rows = all.table_rows(KeyBuilder::table(keys::PAYLOAD));
     rows.filter_map(|(key, bytes)| Some((hash_of(key)?, decode(bytes))))
 }
 
-pub(crate) fn payloads_are_counted(all: &Everything) -> Option<Violation> {
+pub(crate) fn payloads_are_counted(all: &PartitionRows) -> Option<Violation> {
     let mut named: BTreeMap<PayloadHash, (u64, u32)> = BTreeMap::new();
     for (_, bytes) in all.rows().filter(|(key, _)| keys::holds_references(key)) {
         for reference in references(bytes) {
@@ -72,10 +72,10 @@ pub(crate) fn payloads_are_counted(all: &Everything) -> Option<Violation> {
     })
 }
 
-pub(crate) fn payloads_are_whole(all: &Everything) -> Option<Violation> {
+pub(crate) fn payloads_are_whole(all: &PartitionRows) -> Option<Violation> {
     let mut found: BTreeMap<PayloadHash, Vec<usize>> = BTreeMap::new();
     for (key, bytes) in all.table_rows(KeyBuilder::table(keys::PAYLOAD_PART)) {
-        found.entry(hash_of(key)?).or_default().push(bytes.len());
+        found.entry(hash_of(key)?).or_default().push(packed::part_bytes(bytes));
     }
     for (hash, row) in payloads(all) {
         let parts = found.remove(&hash).unwrap_or_default();
@@ -89,7 +89,7 @@ pub(crate) fn payloads_are_whole(all: &Everything) -> Option<Violation> {
     unless(found.is_empty(), Violation::PayloadsAreWhole, || format!("parts of nothing: {found:?}"))
 }
 
-pub(crate) fn idle_payloads_are_found(all: &Everything) -> Option<Violation> {
+pub(crate) fn idle_payloads_are_found(all: &PartitionRows) -> Option<Violation> {
     let idle = payloads(all).filter(|(_, row)| row.is_idle());
     let expected: BTreeSet<Key> = idle.map(|(hash, row)| keys::payload_idle(row.until(), hash)).collect();
     let rows = all.table_rows(KeyBuilder::table(keys::PAYLOAD_IDLE));

@@ -2,9 +2,9 @@
 //!
 //! The entry that purges also writes the record, so the data path never waits for the catalog.
 
-use crate::partition::command::Moment;
 use crate::partition::state::State;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
+use crate::time::StoredTimestamp;
 
 pub(crate) const PURGE: u8 = 0x68;
 /// Records per partition. Changing it needs a new cluster version.
@@ -23,7 +23,7 @@ pub struct PurgeRecord {
     pub caller: String,
     /// Log time of the entry.
     #[prost(message, required, tag = "3")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// Log index of the entry. Several entries can share one time.
     #[prost(uint64, tag = "4")]
     pub index: u64,

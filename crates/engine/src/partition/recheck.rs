@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use crate::event::{EventKind, Generic};
 use crate::partition::apply::event;
-use crate::partition::command::{CompleteOrchestrationTurn, Moment, QUIRKS_SINCE};
+use crate::partition::command::{CompleteOrchestrationTurn, QUIRKS_SINCE};
 use crate::partition::effect::Reply;
 use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::{State, keys};
 use crate::rows::{KeyBuilder, Loaded, Range, Row, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// Instances per command. The leader paces the commands, so that replays do not crowd out other work.
 const PAGE: usize = 16;
@@ -36,7 +36,7 @@ pub struct Recheck {
 pub(crate) struct Unconfirmed {
     /// The last turn that was not a recheck.
     #[prost(message, required, tag = "1")]
-    since: Moment,
+    since: StoredTimestamp,
     /// Its key in the queue; 0 while the due turn is a recheck.
     #[prost(uint64, tag = "2")]
     pub(crate) place: u64,
@@ -48,6 +48,11 @@ pub(crate) struct Unconfirmed {
 impl Unconfirmed {
     pub(crate) fn is_rechecking(self) -> bool {
         self.place == 0
+    }
+
+    /// Keeps only whether it is queued.
+    pub(super) fn without_place(self) -> Self {
+        Self { place: self.place.min(1), ..self }
     }
 }
 
@@ -88,6 +93,14 @@ fn enqueue(state: &mut State, instance: &mut Instance, unconfirmed: Unconfirmed)
     let place = state.meta.take_number();
     state.tx.insert(keys::unconfirmed(place), &UnconfirmedRow { instance: instance.id.as_str().to_owned() });
     instance.row.unconfirmed = Some(Unconfirmed { place, ..unconfirmed });
+}
+
+/// Continues the state that the instance had in another partition.
+pub(super) fn adopt(state: &mut State, instance: &mut Instance, unconfirmed: Unconfirmed) {
+    instance.row.unconfirmed = Some(unconfirmed);
+    if !unconfirmed.is_rechecking() {
+        enqueue(state, instance, unconfirmed);
+    }
 }
 
 /// Takes the instance out of the queue, and returns its former state.

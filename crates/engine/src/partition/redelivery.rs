@@ -1,13 +1,14 @@
 //! The external events that a reset has yet to deliver again. Part of the log and row formats from cluster version 6.
 
-use crate::partition::command::{Moment, Parent};
+use crate::partition::command::Parent;
+use crate::time::StoredTimestamp;
 
 /// The events of an instance, and of the discarded children that it has not started again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Redelivery {
     /// In their order of arrival.
     #[prost(message, repeated, tag = "1")]
-    pub events: Vec<Withheld>,
+    pub events: Vec<BufferedEvent>,
     /// In scheduling order.
     #[prost(message, repeated, tag = "2")]
     pub children: Vec<Redelivery>,
@@ -41,14 +42,14 @@ impl Redelivery {
 
 /// An external event that is not in the inbox yet.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Withheld {
+pub struct BufferedEvent {
     /// The event's name.
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(string, optional, tag = "2")]
     pub(crate) input: Option<String>,
     #[prost(message, required, tag = "3")]
-    pub(crate) at: Moment,
+    pub(crate) at: StoredTimestamp,
     /// Keys of the steps that had finished between the previous event and this one.
     #[prost(fixed64, repeated, tag = "4")]
     pub(crate) after: Vec<u64>,
@@ -67,7 +68,7 @@ pub(crate) struct Unread {
     pub(crate) step: Parent,
     /// Its partition's log time at the read.
     #[prost(message, required, tag = "2")]
-    pub(crate) since: Moment,
+    pub(crate) since: StoredTimestamp,
     /// How many events of that time or later were read.
     #[prost(uint32, tag = "3")]
     pub(crate) skip: u32,

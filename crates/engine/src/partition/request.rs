@@ -2,10 +2,10 @@
 //!
 //! The server allocates them, and `state::requests` stores the replies.
 
-use crate::catalog::recovery::RecoveryJob;
 use crate::event::EventKind;
 use crate::id::{fmix64, fnv1a64};
 use crate::partition::command::Command;
+use crate::recovery::frozen_by;
 
 /// The id a gateway gave a client call before its first attempt, and uses again on every retry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -28,7 +28,7 @@ impl RequestId {
     ///
     /// A key of the form `recovery-ID:...` marks a repair, which passes the freeze of that recovery.
     pub fn of_key(key: &str, hash: &str) -> Self {
-        let recovery = key.split_once(':').and_then(|(reason, _)| RecoveryJob::frozen_by(reason));
+        let recovery = key.split_once(':').and_then(|(reason, _)| frozen_by(reason));
         let suffix = recovery.map(|id| format!(" recovery-{id}")).unwrap_or_default();
         Self { source: format!("key:{hash}{suffix}"), counter: 0 }
     }
@@ -64,9 +64,14 @@ impl Command {
         } else {
             return None;
         };
-        let has_key = !request.as_ref()?.is_from_gateway();
-        let input = input.as_deref().unwrap_or_default();
-        has_key.then(|| fmix64(fnv1a64(name.as_bytes())) ^ fnv1a64(input.as_bytes()))
+        if request.as_ref()?.is_from_gateway() {
+            return None;
+        }
+        let start = if let Self::RaiseEvent(event) = self { event.or_start.as_deref() } else { None };
+        Some(
+            digest(name, input.as_deref())
+                ^ start.map_or(0, |it| fmix64(digest(&it.name, it.input.as_deref()))),
+        )
     }
 
     /// The request id field, if this is a client command.
@@ -77,6 +82,7 @@ impl Command {
             Self::Suspend(command) => Some(&mut command.request),
             Self::Resume(command) => Some(&mut command.request),
             Self::Terminate(command) => Some(&mut command.request),
+            Self::CancelActivity(command) => Some(&mut command.request),
             Self::Purge(command) => Some(&mut command.request),
             Self::Restart(command) => Some(&mut command.request),
             Self::Rewind(command) => Some(&mut command.request),
@@ -107,13 +113,19 @@ impl Command {
             | Self::MarkStuck(_)
             | Self::ForceTerminate(_)
             | Self::ConfigureFeed(_)
-            | Self::TellOfLease(_)
+            | Self::AppendLeaseEvents(_)
             | Self::ReportBackup(_)
             | Self::AcknowledgeFeed(_)
             | Self::FireSchedule(_)
             | Self::MarkEntityStuck(_)
             | Self::Maintain(_)
+            | Self::Install(_)
             | Self::AdvanceEntity(_) => None,
         }
     }
+}
+
+fn digest(name: &str, input: Option<&str>) -> u64 {
+    let input = crate::payload::packed::plain(input.unwrap_or_default());
+    fmix64(fnv1a64(name.as_bytes())) ^ fnv1a64(input.as_bytes())
 }

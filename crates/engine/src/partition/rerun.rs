@@ -26,6 +26,9 @@ pub struct Restart {
     /// Terminates its running descendants, whose ids the new run may need. From cluster version 6.
     #[prost(bool, tag = "4")]
     pub recursive: bool,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 impl InstanceView {
@@ -62,6 +65,9 @@ pub struct Rewind {
     /// Continues a critical section although others may have used its entities since the failure. Needs cluster version 6.
     #[prost(bool, tag = "6")]
     pub relock: bool,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
 
 /// The first history event that a reset discards.

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use crate::mutants;
 use crate::partition::collections::ACTIVE_PROCESS;
-use crate::partition::command::{Moment, RequestId};
+use crate::partition::command::RequestId;
 use crate::partition::effect::Reply;
 use crate::partition::state::meta::{FENCE_LINEAGE_SHIFT, MetaRow};
 use crate::partition::state::{State, keys};
 use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Row, Transaction, WorkingSet};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 pub(crate) const SINGLETON: u8 = 0x58;
 
@@ -49,10 +49,10 @@ pub struct Singleton {
     pub number: u64,
     /// When it was acquired.
     #[prost(message, required, tag = "3")]
-    pub since: Moment,
+    pub since: StoredTimestamp,
     /// When it expires, unless extended.
     #[prost(message, required, tag = "4")]
-    pub until: Moment,
+    pub until: StoredTimestamp,
 }
 
 impl Row for Singleton {}
@@ -69,7 +69,7 @@ impl Singleton {
     }
 }
 
-fn key(name: &str) -> Key {
+pub(super) fn key(name: &str) -> Key {
     KeyBuilder::table(SINGLETON).text(name).key()
 }
 

@@ -13,21 +13,23 @@ use crate::partition::command::{ActivityKey, Message, Parent};
 pub use crate::partition::entities::view::*;
 pub use crate::partition::family::*;
 use crate::partition::listing;
+pub use crate::partition::open_activities::*;
 use crate::partition::outstanding::{self, outbox_page};
 pub use crate::partition::past_reply::past_reply;
 use crate::partition::state::activities::{ActivityRow, DETACHED};
 use crate::partition::state::finished::FinishedRow;
-use crate::partition::state::history::{Audience, TaskInputs, events_in_full, full_bytes, past, read_chunk};
+use crate::partition::state::history::{Audience, events_in_full, full_bytes, read_chunk};
 use crate::partition::state::inbox::InboxItem;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
+use crate::partition::state::past::{TaskInputs, past};
 use crate::partition::state::payloads::{self, PayloadRow, put_in_place};
 use crate::partition::state::queue::ScanControl;
 use crate::partition::state::status::{Status, StatusName};
 use crate::partition::state::values::{Value, ValueRow};
 pub use crate::partition::waiting::*;
-use crate::payload::{PayloadHash, Reference, has_reference, whole_bytes};
+use crate::payload::{PayloadHash, Reference, names_payload, whole_bytes};
 use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
@@ -63,6 +65,8 @@ pub struct Turn {
     pub past_bytes: usize,
     /// Total size of past and new events. Above the work item limit, the turn needs a worker that can stream history.
     pub bytes: usize,
+    /// Bytes that `past` and `new_events` each gain when their packed texts are expanded. The sizes above include them.
+    pub packed: (usize, usize),
 }
 
 /// An activity to hand to a worker.
@@ -111,6 +115,8 @@ pub struct InstanceView {
     pub updated: Timestamp,
     /// When it ended.
     pub completed: Option<Timestamp>,
+    /// When it got its status. Unknown if that was before cluster version 7, or before an import.
+    pub status_changed: Option<Timestamp>,
     /// Its scheduled start.
     pub scheduled_start: Option<Timestamp>,
     /// User-defined key-value tags.
@@ -244,6 +250,10 @@ pub struct PayloadView {
 
 /// Space reserved in a work item for everything but the events.
 const ENVELOPE_BYTES: usize = 8 << 10;
+/// Bytes of external events in the first turn of an instance that carries events over.
+const PORTION_BYTES_MIN: usize = 1 << 10;
+/// Its later turns get this multiple of their history, so they reach an event far back in a few steps.
+const PORTION_GROWTH: usize = 3;
 
 /// The turn that is ready for dispatch, if any, limited to a work item of `bytes_max` if possible. `epoch` must be the
 /// partition's own.
@@ -297,13 +307,35 @@ pub fn turn_within(
     }
     let row = &instance.row;
     let inputs = if budget.omits_inputs { TaskInputs::Omitted } else { TaskInputs::Included };
-    let (past, past_bytes) = past(&tx, row, budget.history, inputs)?;
+    let mut past = past(&tx, row, inputs)?;
+    let is_resolved = past.names_payloads() && past.bytes <= budget.history;
+    if is_resolved {
+        past.resolve(&tx)?;
+    }
+    let past_bytes = past.bytes;
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
     let inline = if past_bytes > budget.history { 0 } else { past_bytes };
     let remaining = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
-    let (delivered, new_events) = new_events(&tx, &instance, started_at, remaining)?;
-    let bytes = past_bytes + new_events.iter().map(Bytes::len).sum::<usize>();
+    // Continue-as-new returns unread events to the inbox, so each execution would otherwise be sent all of them.
+    let portion = if row.carries_events {
+        PORTION_BYTES_MIN.max(past_bytes.saturating_mul(PORTION_GROWTH))
+    } else {
+        usize::MAX
+    };
+    let (delivered, mut new_events) = new_events(&tx, &instance, started_at, remaining, portion)?;
+    let stored = |events: &[Bytes]| events.iter().map(Bytes::len).sum::<usize>();
+    let mut new_bytes = new_events.iter().map(|it| whole_bytes(it)).sum::<usize>();
+    // A large payload may look like a packed text, so a turn that has one leaves nothing to unpack.
+    if is_resolved || new_bytes > stored(&new_events) && new_events.iter().any(|it| names_payload(it)) {
+        new_events = events_in_full(&tx, new_events)?;
+        new_bytes = stored(&new_events);
+        if !is_resolved && past.bytes <= budget.history {
+            past.resolve(&tx)?;
+        }
+    }
+    let packed = (past.bytes - stored(&past.events), new_bytes - stored(&new_events));
+    let bytes = past.bytes + new_bytes;
     if !budget.omits_inputs && budget.history >= budget.item && bytes + ENVELOPE_BYTES > budget.item {
         return turn_within(rows, &instance.id, epoch, now, TurnBudget { omits_inputs: true, ..budget });
     }
@@ -316,12 +348,13 @@ pub fn turn_within(
         delivered,
         name: row.name.clone(),
         version: row.version.clone(),
-        past,
+        past: past.events,
         new_events,
         trace_parent: row.trace.as_ref().map(|trace| trace.trace_parent.clone()),
         trace: row.span.as_deref().cloned(),
-        past_bytes,
+        past_bytes: past.bytes,
         bytes,
+        packed,
     }))
 }
 
@@ -341,7 +374,7 @@ pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Re
     if enough == 0 {
         return Ok(Some(0));
     }
-    let (_, mut bytes) = past(&tx, &instance.row, 0, TaskInputs::Omitted)?;
+    let mut bytes = past(&tx, &instance.row, TaskInputs::Omitted)?.bytes;
     instance.inbox_queue().scan(&tx, instance.row.inbox, |item| {
         bytes = bytes.saturating_add(whole_bytes(&InboxItem::read(item).event));
         if bytes < enough { ScanControl::Further } else { ScanControl::Enough }
@@ -350,34 +383,37 @@ pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Re
 }
 
 /// `OrchestratorStarted`, then the waiting events that fit into `remaining` bytes, at least one. Also returns how many
-/// inbox items they cover: events of older executions are counted and left out.
+/// inbox items they cover: events of older executions are counted and left out. It stops before an external event if
+/// earlier ones have reached `portion` bytes.
 fn new_events(
     tx: &Transaction,
     instance: &Instance,
     started_at: Timestamp,
     remaining: usize,
+    portion: usize,
 ) -> Loaded<(u32, Vec<Bytes>)> {
     let mut delivered = 0_u32;
     let mut started = Vec::with_capacity(32);
     encode::orchestrator_started(&mut started, started_at.into(), None);
     let mut events = Vec::with_capacity(4);
     events.push(Bytes::from(started));
-    let (mut bytes, mut has_references) = (0, false);
+    let (mut bytes, mut external_bytes) = (0, 0_usize);
     instance.inbox_queue().scan(tx, instance.row.inbox, |item| {
         let item = InboxItem::read(item);
-        bytes = whole_bytes(&item.event).saturating_add(bytes + 8);
-        if bytes > remaining && delivered > 0 {
+        let (size, is_external) = (whole_bytes(&item.event), item.execution == 0);
+        bytes = size.saturating_add(bytes + 8);
+        if (bytes > remaining && delivered > 0) || (is_external && external_bytes >= portion) {
             return ScanControl::Enough;
         }
+        external_bytes += if is_external { size } else { 0 };
         delivered += 1;
         let next = item.goes_with_others();
         if item.is_for(instance.row.number) {
-            has_references |= has_reference(&item.event);
             events.push(item.event);
         }
         next
     })?;
-    Ok((delivered, if has_references { events_in_full(tx, events)? } else { events }))
+    Ok((delivered, events))
 }
 
 /// The activity, if it is still pending.
@@ -453,7 +489,7 @@ pub(super) fn bare(instance: &Instance) -> InstanceView {
     let row = &instance.row;
     let status = instance.status();
     let history = row.history.unwrap_or_default();
-    let time = |moment: Option<crate::partition::command::Moment>| moment.map(Timestamp::from);
+    let time = |stored: Option<crate::time::StoredTimestamp>| stored.map(Timestamp::from);
     InstanceView {
         instance: instance.id.clone(),
         name: row.name.as_str().to_owned(),
@@ -468,6 +504,9 @@ pub(super) fn bare(instance: &Instance) -> InstanceView {
         created: time(row.created).unwrap_or_default(),
         updated: time(row.updated).unwrap_or_default(),
         completed: status.ended_at(),
+        status_changed: status.ended_at().or_else(|| {
+            time(row.status_changed.or(row.created.filter(|_| status.shown() == StatusName::Pending)))
+        }),
         scheduled_start: time(row.scheduled_start),
         tags: row.tags.clone(),
         parent: row.parent.as_deref().cloned(),

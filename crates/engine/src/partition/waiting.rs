@@ -2,7 +2,6 @@
 //!
 //! Only the server knows whether a suitable worker is connected.
 
-use crate::catalog::OpenWork;
 use crate::partition::state::instances::{Instance, OpenSection};
 use crate::partition::state::keys;
 use crate::partition::state::status::Status;
@@ -35,6 +34,17 @@ pub enum Waiting {
     },
     /// Its own tasks, or an external event where there are none.
     Tasks(OpenTasks),
+}
+
+/// A hub's work in progress. After a failure, these activities may run again and these timers are rearmed.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct OpenWork {
+    /// Activities without a result.
+    #[prost(uint64, tag = "1")]
+    pub activities: u64,
+    /// Timers that have not fired.
+    #[prost(uint64, tag = "2")]
+    pub timers: u64,
 }
 
 /// Counts of an instance's outstanding tasks.

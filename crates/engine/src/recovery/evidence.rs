@@ -1,8 +1,7 @@
 //! What one replica reports about its log and rows. Field numbers are never reused.
 
 use super::Source;
-use crate::catalog::WITNESSES_FROM;
-use crate::id::{LogId, NodeId};
+use crate::id::{LogId, NodeId, WITNESSES_FROM};
 
 /// The state of one replica.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

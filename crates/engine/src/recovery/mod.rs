@@ -17,6 +17,14 @@ pub use verdict::{Loss, Verdict};
 
 use crate::id::{Lineage, LogId, NodeId};
 
+/// The cluster version that recovery needs.
+pub const RECOVERY_SINCE: u32 = 5;
+
+/// The recovery that a freeze reason names, if it names one.
+pub fn frozen_by(reason: &str) -> Option<u32> {
+    reason.strip_prefix("recovery-")?.parse().ok()
+}
+
 /// What remains of one group.
 #[derive(Debug, Clone)]
 pub struct Survivors {

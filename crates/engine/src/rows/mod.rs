@@ -13,7 +13,8 @@ mod working_set;
 
 pub(crate) use key::KeyBuilder;
 pub use key::{Key, Needs, Range};
-pub use overlay::{Found, Overlay};
+pub(crate) use overlay::DIGEST_TABLE;
+pub use overlay::{DigestRow, Found, Overlay};
 pub(crate) use transaction::{Changes, Loaded, Transaction};
 pub(crate) use value::{Cached, Row, Value, decode, plain_len};
 pub use working_set::{Change, Corrupt, WorkingSet, WriteSet, row_digest};

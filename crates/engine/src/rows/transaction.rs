@@ -51,6 +51,11 @@ impl<'a> Transaction<'a> {
         Ok(self.value(key)?.map(Value::bytes))
     }
 
+    /// A row's bytes, and its notes if it is [`Value::annotated`].
+    pub(crate) fn annotated<N: std::any::Any>(&self, key: &Key) -> Loaded<Option<(&Bytes, Option<&N>)>> {
+        Ok(self.value(key)?.map(|value| (value.bytes(), value.notes())))
+    }
+
     pub(crate) fn get<R: Row>(&self, key: &Key) -> Loaded<Option<R>> {
         Ok(self.value(key)?.map(Value::row::<R>))
     }
@@ -106,10 +111,6 @@ impl<'a> Transaction<'a> {
         self.put_value(key, Value::of_kept(row))
     }
 
-    pub(crate) fn put_bytes(&mut self, key: Key, bytes: Bytes) -> Loaded<()> {
-        self.put_value(key, bytes.into())
-    }
-
     /// Appends to an existing row and returns its new size. Only the first append in an entry copies the row.
     pub(crate) fn append(&mut self, key: Key, more: &impl Message) -> Loaded<usize> {
         let before = match self.changes.find(&key) {
@@ -124,7 +125,7 @@ impl<'a> Transaction<'a> {
         Ok(length)
     }
 
-    fn put_value(&mut self, key: Key, value: Value) -> Loaded<()> {
+    pub(crate) fn put_value(&mut self, key: Key, value: Value) -> Loaded<()> {
         if let Some(slot) = self.changes.find(&key) {
             *self.changes.at_mut(slot) = Some(value);
         } else {
@@ -148,7 +149,7 @@ impl<'a> Transaction<'a> {
         self.insert_value(key, bytes.into());
     }
 
-    fn insert_value(&mut self, key: Key, value: Value) {
+    pub(crate) fn insert_value(&mut self, key: Key, value: Value) {
         debug_assert!(!matches!(self.value(&key), Ok(Some(_))), "FreshRowsAreFresh: {key:?} exists");
         self.changes.set(key, Some(value));
     }

@@ -58,6 +58,18 @@ impl<R: Row> Encodable for Decoded<R> {
     }
 }
 
+/// Bytes, and what their readers have derived from them.
+struct Annotated<N> {
+    bytes: Bytes,
+    notes: N,
+}
+
+impl<N: Any + Send + Sync> Encodable for Annotated<N> {
+    fn encoded(&self) -> &Bytes {
+        &self.bytes
+    }
+}
+
 /// A shared decoded row. The first change copies it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cached<R>(Arc<Decoded<R>>);
@@ -128,6 +140,22 @@ impl Value {
     /// Pairs stored bytes with their decoded row.
     pub(crate) fn read_as<R: Row>(bytes: Bytes, row: R) -> Self {
         Self::keeping(Arc::new(Decoded { row, bytes: OnceLock::from(bytes) }), None)
+    }
+
+    /// Bytes with room for notes, which last while the working set has the row. They count as a second copy.
+    pub(crate) fn annotated<N: Any + Default + Send + Sync>(bytes: Bytes) -> Self {
+        let weight = u32::try_from(DECODED_OVERHEAD_BYTES + 2 * bytes.len()).unwrap_or(u32::MAX);
+        Self(Form::Kept {
+            row: Arc::new(Annotated { bytes, notes: N::default() }),
+            weight,
+            is_deferred: false,
+        })
+    }
+
+    pub(super) fn notes<N: Any>(&self) -> Option<&N> {
+        let Form::Kept { row, .. } = &self.0 else { return None };
+        let row: &dyn Any = &**row;
+        row.downcast_ref::<Annotated<N>>().map(|it| &it.notes)
     }
 
     fn keeping<R: Row>(row: Arc<Decoded<R>>, plain: Option<usize>) -> Self {

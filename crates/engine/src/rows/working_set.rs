@@ -8,7 +8,6 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::format;
 use crate::id::fmix64;
 use crate::rows::cells::Cells;
 use crate::rows::key_map::{KeyMap, Slot};
@@ -118,10 +117,15 @@ impl WorkingSet {
         *self = Self { mode: self.mode, ..Self::default() };
     }
 
-    /// Loads a row from the store, or `None` if the store lacks it. A row already in memory is newer and is kept.
-    pub fn load(&mut self, key: Key, value: Option<Bytes>) -> Result<(), Corrupt> {
+    /// [`Self::load`] with the function that validates and decodes the row.
+    pub(crate) fn load_with(
+        &mut self,
+        key: Key,
+        value: Option<Bytes>,
+        checked: impl FnOnce(&Key, Bytes) -> Result<Value, String>,
+    ) -> Result<(), Corrupt> {
         if self.cells.find(&key).is_none() {
-            let value = value.map(|value| format::checked(&key, value)).transpose();
+            let value = value.map(|value| checked(&key, value)).transpose();
             let value = value.map_err(|reason| Corrupt { key: key.clone(), reason })?;
             self.add(key, value);
         }
@@ -145,9 +149,13 @@ impl WorkingSet {
         value
     }
 
-    /// Loads the store's rows of `range`, in order. Fewer rows than the limit means that the store has no more. The
-    /// range counts as complete until the next change.
-    pub fn load_range(&mut self, range: &Range, rows: Vec<(Key, Bytes)>) -> Result<(), Corrupt> {
+    /// [`Self::load_range`] with the function that validates a row.
+    pub(crate) fn load_range_with(
+        &mut self,
+        range: &Range,
+        rows: Vec<(Key, Bytes)>,
+        check: impl Fn(&Key, &Bytes) -> Result<(), String>,
+    ) -> Result<(), Corrupt> {
         let full = rows.len() >= range.limit;
         let to = match rows.last() {
             Some((last, _)) if full => last.next(),
@@ -157,7 +165,7 @@ impl WorkingSet {
             let slot = if let Some(slot) = self.cells.find(&key) {
                 slot
             } else {
-                format::check(&key, &value).map_err(|reason| Corrupt { key: key.clone(), reason })?;
+                check(&key, &value).map_err(|reason| Corrupt { key: key.clone(), reason })?;
                 self.cells.add(key.clone(), Some(value.into()))
             };
             self.order.insert(key, slot);

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use engine::catalog::{placement as catalog_placement, *};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{HubId, LogId, NodeId};
 use engine::partition::command::RequestId;
 use engine::rows::{Key, Needs, WorkingSet};
@@ -73,7 +74,9 @@ impl Machine {
         let entry = Entry { at: at.into(), command: Some(command) };
         let id = LogId { term: 1, index: self.index };
         let effects = apply(&mut rows, id, &entry);
-        self.log.push((id, entry.encode_to_vec().into()));
+        let logged = Bytes::from(entry.encode_to_vec());
+        assert_eq!(Entry::decode(logged.clone()).unwrap(), entry, "a replica would apply another entry");
+        self.log.push((id, logged));
         let before = self.whole();
         for (key, value) in rows.take_writes() {
             match value {
@@ -91,6 +94,20 @@ impl Machine {
 
 pub(crate) fn numbers(list: &str) -> Vec<u64> {
     list.split(',').filter(|number| !number.is_empty()).map(|number| number.parse().unwrap()).collect()
+}
+
+fn import_audit(list: &str) -> Command {
+    let event = |number| AuditEventRecord {
+        number,
+        at: Timestamp::new(-60, 0).into(),
+        by: "ann".to_owned(),
+        verb: "purge".to_owned(),
+        on: "orders".to_owned(),
+        detail: "all".to_owned(),
+        outcome: Outcome::Refused.into(),
+        hash: Bytes::from_static(&[1; 32]),
+    };
+    Command::ImportAuditEvents(ImportAuditEvents { events: numbers(list).into_iter().map(event).collect() })
 }
 
 /// A transcript line: a verb, its target, and `key=value` pairs.
@@ -167,6 +184,7 @@ impl<'a> Line<'a> {
                 let refused = self.value("refused") == "yes";
                 Command::RecordAuditEvent(RecordAuditEvent { verb: name, on, detail, refused })
             }
+            "import-audit" => import_audit(&name),
             "by" => Command::Audited(Box::new(Audited {
                 by: name,
                 command: Some(Line(self.0.get(2..).unwrap_or_default().to_vec()).command()),
@@ -194,7 +212,18 @@ impl<'a> Line<'a> {
             replicas_min: self.small("min"),
             placements: placements.map(|nodes| Placed { nodes: numbers(nodes) }).collect(),
             owner: Some(self.value("owner")).filter(|owner| !owner.is_empty()),
-            limits: self.optional("holds").map(|holds| HubLimits { holds, ..HubLimits::default() }),
+            limits: self.optional("holds").map(|holds| HubLimits {
+                fair_by_tag: self.value("fair"),
+                priority_by_tag: self.value("priority"),
+                holds,
+                retention: self.optional("retention").map(|it| RetentionPeriod { seconds: Some(it) }),
+                subscriptions: self.optional("subscribed-as").map(|hub| HubSubscriptions {
+                    hub,
+                    webhooks: [("mail".to_owned(), Webhook::default())].into(),
+                    removed: vec!["old".to_owned()],
+                }),
+                ..HubLimits::default()
+            }),
             volatile: self.value("volatile") == "yes",
             app: self.value("app"),
             ..CreateHub::default()
@@ -207,10 +236,10 @@ impl<'a> Line<'a> {
     }
 
     /// `report SOURCE PROPERTY`, of the cluster or of `node=`.
-    fn about(&self) -> health::About {
+    fn key(&self) -> health::ReportKey {
         let kind =
             self.value("node").parse().map_or(health::Kind::Cluster, |node| health::Kind::Node(NodeId(node)));
-        health::About { subject: kind.into(), source: self.word(1), property: self.word(2) }
+        health::ReportKey { subject: kind.into(), source: self.word(1), property: self.word(2) }
     }
 
     /// Parses a cluster-wide command.
@@ -251,14 +280,14 @@ impl<'a> Line<'a> {
                 reserve: self.value("reserve").parse().unwrap_or(0),
             }),
             "report" => Command::ReportHealth(health::Report {
-                about: self.about(),
+                key: self.key(),
                 health: self.small("health").cast_signed(),
                 ttl_seconds: self.number("ttl"),
                 remove_when_expired: self.value("passes") == "yes",
                 sequence: self.number("sequence"),
                 ..health::Report::default()
             }),
-            "withdraw" => Command::WithdrawReport(self.about()),
+            "withdraw" => Command::WithdrawReport(self.key()),
             "raise-edition" => Command::RaiseClusterVersion(RaiseClusterVersion {
                 to: name.parse().unwrap(),
                 nodes: numbers(&self.value("nodes")),
@@ -315,8 +344,8 @@ fn run(machine: &mut Machine, line: &str) -> String {
         }
         "reports" => {
             let reported = |it: health::Report| {
-                let (of, until) = (it.about.subject.kind(), it.expires().seconds());
-                format!("{of:?} {}/{}: {:?} until {until}\n", it.about.source, it.about.property, it.health())
+                let (of, until) = (it.key.subject.kind(), it.expires().seconds());
+                format!("{of:?} {}/{}: {:?} until {until}\n", it.key.source, it.key.property, it.health())
             };
             machine.see(health::reports).into_iter().map(reported).collect()
         }
@@ -407,6 +436,9 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
 
 pub(crate) const TRANSCRIPTS: &[&str] = &[
     "nodes.txt",
+    "audit-import.txt",
+    "transfers.txt",
+    "erasures.txt",
     "placement.txt",
     "seeds.txt",
     "lost-on-the-way.txt",
@@ -441,7 +473,10 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "rejoin.txt",
     "lease-workers.txt",
     "hub-policies.txt",
+    "hub-settings.txt",
     "holding.txt",
+    "after-backup.txt",
+    "fairness.txt",
     "restore-pause.txt",
     "restore-unarchived.txt",
     "recovery-diverged.txt",

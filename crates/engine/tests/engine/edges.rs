@@ -98,7 +98,12 @@ fn a_page_of_instances_with_long_reasons_ends_early_and_can_be_continued() {
     for id in ["a", "b", "c", "d", "e"] {
         machine.apply(start(id, "1"));
         let reason = Some("x".repeat(NOTE_BYTES_MAX));
-        machine.apply(Command::Suspend(Suspend { instance: id.to_owned(), request: None, reason }));
+        machine.apply(Command::Suspend(Suspend {
+            instance: id.to_owned(),
+            request: None,
+            reason,
+            caller: String::new(),
+        }));
     }
     for statuses in [Vec::new(), vec![StatusName::Suspended]] {
         let filter = view::InstancesFilter { statuses, ..Default::default() };

@@ -9,14 +9,14 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use engine::catalog::CLUSTER_VERSION;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::LogId;
 use engine::rows::{Key, row_digest};
 use prost::Message as _;
 
 use crate::formats::{apply_to, hex, unhex};
 use crate::script::Script;
-use crate::{catalog, scenarios};
+use crate::{catalog, scenarios, transfers};
 
 /// Earlier editions were development builds.
 const RECORDED_SINCE: u32 = 3;
@@ -88,6 +88,9 @@ pub(crate) fn logs() -> Vec<(String, Vec<(LogId, Bytes)>)> {
         scenarios::play(&mut script, &text);
         let log = script.into_log().into_iter().map(|(id, entry)| (id, entry.encode_to_vec().into()));
         logs.push((file.file_name().unwrap().display().to_string(), log.collect()));
+    }
+    for (name, log) in transfers::LOGS.clone() {
+        logs.push((name, log.into_iter().map(|(id, entry)| (id, entry.encode_to_vec().into())).collect()));
     }
     for name in catalog::TRANSCRIPTS {
         let mut machine = catalog::Machine::default();

@@ -154,7 +154,13 @@ fn signal(bytes: usize) -> Command {
         ..EntityOperationSignaled::default()
     });
     let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind: Some(kind) });
-    Command::SignalEntity(SignalEntity { entity: "@counter@a".to_owned(), request: None, event })
+    Command::SignalEntity(SignalEntity {
+        entity: "@counter@a".to_owned(),
+        request: None,
+        event,
+        is_call: false,
+        caller: String::new(),
+    })
 }
 
 fn batch_of(machine: &mut Machine) -> usize {

@@ -144,7 +144,7 @@ pub(crate) fn event(id: i32, kind: &EventKind) -> String {
             e.target_instance_id.clone().unwrap_or_default(),
             e.operation,
             e.request_id,
-            e.parent_instance_id.clone().unwrap_or_default(),
+            e.parent_instance_id.clone().unwrap_or_default().escape_debug(),
             text(e.input.as_ref())
         ),
         EventKind::EntityOperationCompleted(e) => {
@@ -180,4 +180,18 @@ pub(crate) fn scheduled(machine: &mut Machine, entity: &str) -> String {
 pub(crate) fn stop(machine: &mut Machine, entity: String, request: Option<command::RequestId>) -> Command {
     let cancel = scan(machine, &entity).signals.into_iter().map(|it| it.key).collect();
     Command::StopEntity(StopEntity { entity, request, cancel })
+}
+
+/// `result KEY`, for a call with `once=KEY`.
+pub(crate) fn call_result(machine: &mut Machine, key: &str) -> String {
+    let request = command::RequestId { source: key.to_owned(), counter: 0 };
+    match machine.submit(|rows| engine::partition::view::call_result(rows, &request)) {
+        None => "no result\n".to_owned(),
+        Some(command::OperationResult { failure: Some(failure), .. }) => {
+            format!("failed {}\n", failure.error_type)
+        }
+        Some(command::OperationResult { output, .. }) => {
+            format!("returned {:.40}\n", output.as_deref().unwrap_or("nothing"))
+        }
+    }
 }

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use engine::partition::command::Command;
 use engine::partition::feed::command::{
-    AcknowledgeFeed, ConfigureFeed, LeaseCursor, LeaseEvent, LeaseState, ReportBackup, ResendEvents,
-    TellOfLease, Undelivered,
+    AcknowledgeFeed, AppendLeaseEvents, ConfigureFeed, LeaseCursor, LeaseEvent, LeaseState, ReportBackup,
+    ResendEvents, Undelivered,
 };
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent};
 
@@ -44,7 +44,7 @@ fn lease_events_command(words: &Words) -> Command {
         operation: text("op"),
         ..LeaseEvent::default()
     };
-    Command::TellOfLease(TellOfLease {
+    Command::AppendLeaseEvents(AppendLeaseEvents {
         after: words.get("after").map(|after| place(&after)),
         upto: place(&text("upto")),
         events: names.split(',').filter(|name| !name.is_empty()).map(event).collect(),

@@ -12,6 +12,7 @@ use engine::catalog;
 use engine::partition::command::*;
 use engine::partition::invariants;
 use engine::rows::{Key, Needs, WorkingSet, WriteSet};
+use engine::time::StoredTimestamp;
 use engine::time::Timestamp;
 use prost::Message as _;
 
@@ -62,6 +63,9 @@ fn proposed() -> (Vec<Entry>, BTreeMap<Bytes, Bytes>) {
         }
         entries.extend(script.into_log().into_iter().map(|(_, entry)| entry));
     }
+    let installs =
+        crate::transfers::LOGS.clone().into_iter().flat_map(|(_, log)| log).map(|(_, entry)| entry);
+    entries.extend(installs.filter(|it| matches!(it.command, Some(Command::Install(_)))));
     (entries, rows)
 }
 
@@ -71,6 +75,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::RaiseEvent(_) => "raise_event",
         Command::Suspend(_) => "suspend",
         Command::Resume(_) => "resume",
+        Command::CancelActivity(_) => "cancel_activity",
         Command::Terminate(_) => "terminate",
         Command::Purge(_) => "purge",
         Command::Restart(_) => "restart",
@@ -85,6 +90,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::MarkEntityStuck(_) => "mark_entity_stuck",
         Command::AdvanceEntity(_) => "advance_entity",
         Command::ImportInstance(_) => "import_instance",
+        Command::Install(_) => "install",
         Command::ReportBackup(_) => "report_backup",
         Command::Maintain(_) => "maintain",
         Command::CompleteOrchestrationTurn(_) => "complete_orchestration_turn",
@@ -101,7 +107,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::MarkStuck(_) => "mark_stuck",
         Command::ForceTerminate(_) => "force_terminate",
         Command::ConfigureFeed(_) => "configure_feed",
-        Command::TellOfLease(_) => "tell_of_lease",
+        Command::AppendLeaseEvents(_) => "tell_of_lease",
         Command::Transact(_) => "transact",
         Command::HoldSingleton(_) => "hold_singleton",
         Command::AcknowledgeFeed(_) => "acknowledge_feed",
@@ -113,7 +119,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited, so each later addition has its own.
-const ENTRIES: [&str; 15] = [
+const ENTRIES: [&str; 17] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -129,8 +135,10 @@ const ENTRIES: [&str; 15] = [
     "entries-stopped.txt",
     "entries-index.txt",
     "entries-recheck.txt",
+    "entries-cancellation.txt",
+    "entries-install.txt",
 ];
-const ROWS: [&str; 14] = [
+const ROWS: [&str; 15] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -145,6 +153,7 @@ const ROWS: [&str; 14] = [
     "rows-stopped.txt",
     "rows-index.txt",
     "rows-recheck.txt",
+    "rows-tags.txt",
 ];
 
 #[test]
@@ -330,7 +339,7 @@ fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
     // Distinct times expose swapped fields.
     for (seconds, text) in [(1_001, "schedule a create"), (1_002, "trigger a"), (1_003, "pause a")] {
         machine.at = Timestamp::new(seconds, 0);
-        machine.apply(crate::schedules::command(&Words::parse(text), None, Moment::default()));
+        machine.apply(crate::schedules::command(&Words::parse(text), None, StoredTimestamp::default()));
     }
     let (key, value) = machine.store.iter().find(|(key, _)| key[0] == SCHEDULE).unwrap();
     let written = golden("rows-schedules-triggered.txt", &format!("{} {}\n", hex(key), hex(value)));

@@ -1,9 +1,8 @@
 //! A link's row in the catalog, from standby to owner and back.
 
-use engine::catalog::backup::{
-    ChangeLink, CutPoint, JoinLink, LinkConfig, LinkStep, Origin, Promotion, backups,
-};
+use engine::catalog::backup::{ChangeLink, CutPoint, JoinLink, LinkStep, Origin, Promotion, backups};
 use engine::catalog::{self, Command, CreateHub, HUB_KEY_BYTES, Refusal, Reply};
+use engine::partition::maintenance::LinkConfig;
 
 use crate::catalog::{Line, Machine};
 

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod backlogs;
 mod catalog;
 mod collections;
 mod drills;
@@ -9,6 +10,7 @@ mod edges;
 mod editions;
 mod entities;
 mod entity_words;
+mod erasure;
 mod feed;
 mod formats;
 mod imports;
@@ -33,9 +35,12 @@ mod scenarios;
 mod schedules;
 mod script;
 mod search;
+mod search_client;
+mod search_model;
 #[cfg(debug_assertions)]
 mod seeded_bugs;
 mod support;
 mod transcript_coverage;
+mod transfers;
 mod upgrades;
 mod words;

@@ -1,9 +1,8 @@
 //! Transcript verbs for a partition's freezes, backup progress and lineage.
 
-use engine::catalog::backup::BackupConfig;
 use engine::partition::maintenance::{
-    self, AdoptLineage, ArchiveProgress, Barrier, ChannelRepair, ClockSkew, Maintenance, Operation, ParkedId,
-    PeerRecovered, RecoverLineage, ResolveParked, Sequences,
+    self, AdoptLineage, ArchiveProgress, BackupConfig, Barrier, ChannelRepair, ClockSkew, Maintenance,
+    Operation, ParkedId, PeerRecovered, RecoverLineage, ResolveParked, Retire, Sequences,
 };
 use engine::time::Timestamp;
 
@@ -19,12 +18,14 @@ pub(crate) fn operation(line: &str) -> Operation {
     match line.word(1).as_str() {
         "freeze" => Operation::Freeze(line.word(2)),
         "thaw" => Operation::Thaw(line.word(2)),
+        "retire" => Operation::Retire(Retire { reason: line.word(2), successor: line.value("for") }),
         "configure" => Operation::Configure(BackupConfig {
             generation: line.number("generation"),
             url: "s3://bucket".into(),
             archive: line.value("archive"),
             keep_days: 7,
             parent: line.value("parent"),
+            limits_version: line.optional("limits").unwrap_or(0),
             ..BackupConfig::default()
         }),
         "progress" => Operation::Progress(ArchiveProgress {

@@ -1,10 +1,12 @@
 //! Transcript verbs for services, drills, backups, restores, links and recoveries in the catalog.
 
 use engine::catalog::backup::{
-    Activity, BranchArchive, ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord,
-    OfflineFailover, OfflineStep, Origin, Promotion, RegisterHead, Relocation, RestoreJob, RestoreStep,
-    SetBackup, SupersededName, TakeOver, Takeover, Transferred, UpdateRestore, backups,
+    Activity, BeginTransfer, BranchArchive, ChangeLink, ChangeTransfer, Copied, CutPoint, Founding, JoinLink,
+    LinkStep, ObservedRecord, OfflineFailover, OfflineStep, Origin, Promotion, RegisterHead, Relocation,
+    RestoreJob, RestoreStep, SetBackup, SupersededName, SwitchHub, TakeOver, Takeover, TransferStep,
+    Transferred, UpdateRestore, backups,
 };
+use engine::catalog::backup::{BackedUp, ChangeErasure, Erasure, ErasureStep};
 use engine::catalog::drills::{
     Drill, DrillStep, Fault, Progress, StopFault, StoredReport, UpdateDrill, drills,
 };
@@ -18,12 +20,14 @@ use engine::catalog::services::{
 };
 use engine::catalog::{
     ActivityLimit, Command, CreateHub, HUB_KEY_BYTES, NoteSeedSet, NoteWorker, Placed, RaiseFences, Rate,
-    SetLimits, leases, list,
+    RetentionPeriod, SetLimits, SetRetention, SetSubscription, Webhook, leases, list,
 };
 use engine::id::{HubId, Lineage, PartitionId};
-use engine::partition::maintenance::{AdoptLineage, Cursors};
+use engine::partition::erasure::ErasedIds;
+use engine::partition::maintenance::{AdoptLineage, Cursors, LinkConfig};
 use engine::recovery::{Evidence, Position};
 use engine::serving::fencing::Fence;
+use engine::time::Timestamp;
 
 use crate::catalog::{Line, Machine, numbers};
 
@@ -40,6 +44,8 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
             Command::ChangeLink(ChangeLink { hub, reserved, step: Some(link(line)) })
         }
         "recovery" => recovery(line),
+        "transfer" => transfer(line),
+        "erasure" => erasure(line),
         "backup" => Command::SetBackup(SetBackup {
             hub: hub.replace('*', ""),
             url: line.value("to"),
@@ -61,19 +67,9 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
             url: STORE.into(),
             archive: line.value("archive"),
         }),
-        "limits" => Command::SetLimits(SetLimits {
-            hub,
-            activity: line.optional("activity").map(|name| ActivityLimit {
-                name,
-                max_concurrent: line.optional("concurrent"),
-                rate: line.optional("rate").map(|starts| Rate { starts, seconds: 60 }),
-                timeout_ms: line.optional("timeout"),
-            }),
-            item_bytes_max: line.optional("bytes"),
-            clear: line.value("clear") == "yes",
-            id_reuse: line.optional("reuse"),
-            holds: line.optional("holds"),
-        }),
+        "limits" => limits(hub, line),
+        "retention" => retention(line),
+        "subscription" => subscription(line),
         "recovery-policy" => {
             let handler = line
                 .optional("handler")
@@ -166,6 +162,24 @@ fn drill(line: &Line<'_>) -> DrillStep {
     }
 }
 
+fn retention(line: &Line<'_>) -> Command {
+    let period = (line.word(2) != "inherit").then(|| RetentionPeriod { seconds: line.word(2).parse().ok() });
+    Command::SetRetention(SetRetention { hub: line.word(1), period })
+}
+
+fn subscription(line: &Line<'_>) -> Command {
+    let header = line.optional("header").map(|file| ("authorization".into(), file));
+    let webhook = line.optional("url").map(|url| Webhook {
+        url,
+        secret_file: line.value("secret"),
+        header_files: header.into_iter().collect(),
+        types: line.optional("types").into_iter().collect(),
+        format: "cloudevents".into(),
+        batch: 1,
+    });
+    Command::SetSubscription(SetSubscription { hub: line.word(1), name: line.word(2), webhook })
+}
+
 fn take_over(line: &Line<'_>) -> Command {
     let fence = |url: &str| engine::catalog::backup::PendingFence { url: url.into(), ..Default::default() };
     let mut head = RegisterHead::writing(STORE, &line.value("head"));
@@ -219,6 +233,7 @@ fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
     (
         CreateHub { name: line.word(2), partitions: 1, key, ..CreateHub::default() },
         Origin {
+            incoming_as: String::new(),
             lineage,
             url: STORE.into(),
             archive: "a1".into(),
@@ -231,6 +246,55 @@ fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
         },
         AdoptLineage { lineage, lease: 7, ..AdoptLineage::default() },
     )
+}
+
+/// `transfer begin HUB ...` or `transfer STEP ID ...`.
+fn transfer(line: &Line<'_>) -> Command {
+    let step = match line.word(1).as_str() {
+        "begin" => {
+            let definition = format!("create-hub {} partitions={}", line.word(2), line.value("partitions"));
+            let Command::CreateHub(hub) = Line::of(&definition).command() else { panic!("a definition") };
+            let hub = CreateHub { key_partitions: line.small("keys"), ..hub };
+            let (lineage, replaces) = (line.number("lineage"), line.small("replaces"));
+            TransferStep::Begin(Box::new(BeginTransfer { hub, lineage, replaces, by: "ann".to_owned() }))
+        }
+        "progress" => TransferStep::Progress(Copied { instances: 1, total: 2 }),
+        "pause" => TransferStep::Pause(()),
+        "switch" => TransferStep::Switch(SwitchHub {
+            key_partitions: line.small("keys"),
+            cut: numbers(&line.value("cut")),
+            stays_frozen: line.value("frozen"),
+        }),
+        "abort" => TransferStep::Abort("cancelled".to_owned()),
+        "close" => TransferStep::Close(()),
+        other => panic!("no transfer step {other:?}"),
+    };
+    Command::ChangeTransfer(Box::new(ChangeTransfer {
+        id: line.word(2).parse().unwrap_or(0),
+        step: Some(step),
+    }))
+}
+
+fn erasure(line: &Line<'_>) -> Command {
+    let at = Timestamp::new(line.optional("at").unwrap_or(0), 0).into();
+    let step = match line.word(1).as_str() {
+        "begin" => ErasureStep::Begin(Erasure {
+            ids: ErasedIds::new("orders", ["ann", "@cart@ann", "bob"]),
+            instances: 1,
+            entities: 1,
+            absent: 1,
+            by: "ann".to_owned(),
+            ..Erasure::default()
+        }),
+        "removed" => ErasureStep::Removed(at),
+        "backed-up" => {
+            ErasureStep::BackedUp(BackedUp { until: Some(at), nodes: numbers(&line.value("nodes")) })
+        }
+        "cleaned" => ErasureStep::Cleaned(line.number("node")),
+        "blocked" => ErasureStep::Blocked("the store is down".to_owned()),
+        other => panic!("no erasure step {other:?}"),
+    };
+    Command::ChangeErasure(ChangeErasure { id: line.word(2).parse().unwrap(), step: Some(step) })
 }
 
 fn restore(line: &Line<'_>) -> Command {
@@ -396,9 +460,42 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
                 it.hub, it.reserved, it.observed.number, it.nodes, it.problem
             )
         }),
+        "transfers" => lines(&machine.see(backups).transfers, |it| {
+            format!("transfer {} of {} {:?} {:?}", it.id, it.name, it.stage(), it.error)
+        }),
+        "erasures" => lines(&machine.see(backups).erasures, |it| {
+            let has_ids = it.ids.contains("ann");
+            format!(
+                "erasure {} {:?} nodes={:?} has_ids={has_ids} {:?}",
+                it.id,
+                it.stage(),
+                it.nodes,
+                it.blocked
+            )
+        }),
         "recoveries" => lines(&machine.see(recoveries), |it| {
             format!("recovery {} {:?} attempt={} loss={:?}", it.id, it.stage(), it.attempt, it.loss())
         }),
         other => panic!("cannot show {other:?}"),
     }
+}
+
+fn limits(hub: String, line: &Line<'_>) -> Command {
+    Command::SetLimits(SetLimits {
+        hub,
+        activity: line.optional("activity").map(|name| ActivityLimit {
+            name,
+            max_concurrent: line.optional("concurrent"),
+            rate: line.optional("rate").map(|starts| Rate { starts, seconds: 60 }),
+            timeout_ms: line.optional("timeout"),
+            after_backup: line.optional("after-backup"),
+            heartbeat_timeout_ms: line.optional("heartbeat"),
+        }),
+        item_bytes_max: line.optional("bytes"),
+        clear: line.value("clear") == "yes",
+        id_reuse: line.optional("reuse"),
+        holds: line.optional("holds"),
+        fair_by_tag: line.optional("fair"),
+        priority_by_tag: line.optional("priority"),
+    })
 }

@@ -46,7 +46,7 @@ impl Replica {
     fn new() -> Self {
         Self {
             rows: WorkingSet::over_overlay(),
-            overlay: Overlay::default(),
+            overlay: Overlay::new(engine::partition::DIGEST_ROW),
             tables: Rows::new(),
             storing: None,
             models: vec![Machine::new(Memory::Keeps)],
@@ -130,7 +130,8 @@ impl Replica {
     }
 
     fn restart(&mut self) {
-        (self.overlay, self.storing, self.committed) = (Overlay::default(), None, self.stored);
+        (self.overlay, self.storing, self.committed) =
+            (Overlay::new(engine::partition::DIGEST_ROW), None, self.stored);
         self.undo();
     }
 
@@ -199,7 +200,7 @@ fn commit(overlay: &mut Overlay, index: u64, exists: bool) {
 
 #[test]
 fn a_row_created_and_removed_between_checkpoints_never_reaches_the_tables() {
-    let mut overlay = Overlay::default();
+    let mut overlay = Overlay::new(engine::partition::DIGEST_ROW);
     commit(&mut overlay, 1, true);
     commit(&mut overlay, 2, false);
     assert_eq!((overlay.bytes(), overlay.checkpoint(2)), (0, vec![]));
@@ -207,7 +208,7 @@ fn a_row_created_and_removed_between_checkpoints_never_reaches_the_tables() {
 
 /// The rules that seeded bugs break.
 pub(crate) fn basic_rules() {
-    let mut overlay = Overlay::default();
+    let mut overlay = Overlay::new(engine::partition::DIGEST_ROW);
     commit(&mut overlay, 1, true);
     assert_eq!(overlay.checkpoint(1), [(key(b"a"), Some(Bytes::new()))]);
     commit(&mut overlay, 2, false);

@@ -25,6 +25,8 @@ fn raise(instance: &str, source: &str, counter: u64) -> Command {
         request,
         name: "paid".into(),
         input: None,
+        or_start: None,
+        caller: String::new(),
     })
 }
 

@@ -11,7 +11,7 @@ use engine::id::{Epoch, InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::*;
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::view::{self, PayloadView};
-use engine::payload::{PayloadHash, Reference};
+use engine::payload::{PayloadHash, Reference, packed};
 use engine::rows::WriteSet;
 
 use crate::random::World;
@@ -80,7 +80,7 @@ fn upload_payloads(machine: &mut Machine) -> usize {
     written
 }
 
-fn bytes_of(writes: &WriteSet) -> usize {
+pub(crate) fn bytes_of(writes: &WriteSet) -> usize {
     writes.iter().map(|(key, value)| key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len)).sum()
 }
 
@@ -177,9 +177,73 @@ fn hello() -> Vec<(usize, usize)> {
 fn out_of_line_storage_adds_no_cost_to_small_payloads() {
     assert_eq!(
         hello(),
-        [(7, 295), (7, 437), (4, 281), (8, 484), (6, 121), (4, 64)],
+        [(7, 298), (7, 447), (4, 289), (8, 487), (6, 124), (4, 67)],
         "rows and bytes that each entry writes"
     );
+}
+
+fn raise(machine: &mut Machine, input: String) {
+    let event = RaiseEvent {
+        instance: "a".to_owned(),
+        name: "go".to_owned(),
+        input: Some(input),
+        ..RaiseEvent::default()
+    };
+    machine.apply(Command::RaiseEvent(event));
+}
+
+#[test]
+fn a_turn_prepares_only_the_end_of_a_long_history() {
+    let mut machine = Machine::led(Memory::Keeps);
+    let id = InstanceId::parse("a").unwrap();
+    machine.apply(start("a", "1"));
+    let (mut previous, mut prepared) = (Vec::<Bytes>::new(), Vec::new());
+    for step in 0..400 {
+        let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: machine.id.term };
+        let (now, budget) =
+            (machine.at, view::TurnBudget { omits_inputs: true, ..view::TurnBudget::inline(4 << 20) });
+        let turn = machine.submit(|rows| view::turn_within(rows, &id, epoch, now, budget)).unwrap();
+        let is_new =
+            |(at, chunk): &(usize, &Bytes)| previous.get(*at).is_none_or(|it| it.as_ptr() != chunk.as_ptr());
+        prepared.push(turn.past.iter().enumerate().filter(is_new).count());
+        let task =
+            ScheduleTask { name: "step".to_owned(), input: Some("x".repeat(2_000)), ..Default::default() };
+        answer(&mut machine, &turn, vec![Action { id: step, kind: Some(ActionKind::ScheduleTask(task)) }]);
+        raise(&mut machine, "1".to_owned());
+        previous = turn.past;
+    }
+    assert!(previous.len() > 90 && prepared[100..].iter().all(|it| *it <= 10), "{prepared:?}");
+}
+
+#[test]
+fn a_turn_stays_packed_unless_it_has_a_large_payload() {
+    let (mut machine, value) = (Machine::led(Memory::Forgets), "order ".repeat(2_000));
+    let (id, mut text) = (InstanceId::parse("a").unwrap(), value.clone());
+    packed::pack(&mut text);
+    let written = bytes_of(&machine.apply(start("a", &text)).1);
+    let first = turn(&mut machine, &id, 4 << 20);
+    assert!(written < 1_000 && first.bytes > value.len() && first.packed.1 > value.len() - 200, "{first:?}");
+    answer(&mut machine, &first, Vec::new());
+    let shown = machine.submit(|rows| view::instance(rows, &id, true)).unwrap();
+    assert_eq!(shown.input.as_ref(), Some(&value));
+
+    upload_payloads(&mut machine);
+    raise(&mut machine, reference(b'x', BYTES).to_text());
+    let second = turn(&mut machine, &id, 4 << 20);
+    assert!(second.packed == (0, 0) && second.past.concat().len() > value.len());
+    machine.check();
+}
+
+#[test]
+fn a_retry_is_recognised_whether_or_not_its_input_was_packed() {
+    let (plain, mut text) = ("order ".repeat(2_000), "order ".repeat(2_000));
+    packed::pack(&mut text);
+    let [before, after] = [plain, text].map(|input| {
+        let mut command = start("a", &input);
+        *command.request_mut().unwrap() = Some(RequestId::default());
+        command.fingerprint()
+    });
+    assert!(before.is_some() && before == after);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Absence, Absent, Cluster, FaultTolerance, Loads, Move, NodeLiveness, Plan, Requirements,
-    assess_tolerance, next_moves, place, weakened_by,
+    Cluster, FaultTolerance, Loads, Move, NodeLiveness, Plan, Requirements, UnresponsiveNode,
+    UnresponsiveNodes, assess_tolerance, next_moves, place, weakened_by,
 };
 use engine::catalog::{self, Command, HubView, NodeView, PlaceReplicas, PlacementView, Reply, Survive};
 use engine::id::{HubId, NodeId};
@@ -36,17 +36,17 @@ fn list(nodes: &[NodeId]) -> String {
 }
 
 /// The unresponsive nodes, and those among them that are being replaced.
-fn absent(words: &Line<'_>) -> Absent {
+fn absent(words: &Line<'_>) -> UnresponsiveNodes {
     let replaced = ids(&words.value("replaced"));
-    let absence = |node: &NodeId| Absence {
+    let unresponsive = |node: &NodeId| UnresponsiveNode {
         since: Duration::ZERO,
         replaced_at: replaced.contains(node).then_some(Duration::ZERO),
     };
     let silent = ids(&words.value("silent"));
-    Absent {
+    UnresponsiveNodes {
         at: Duration::ZERO,
-        nodes: silent.iter().chain(&replaced).map(|node| (*node, absence(node))).collect(),
-        ..Absent::default()
+        nodes: silent.iter().chain(&replaced).map(|node| (*node, unresponsive(node))).collect(),
+        ..UnresponsiveNodes::default()
     }
 }
 
@@ -130,7 +130,7 @@ fn format_plan(plan: &Plan) -> String {
 }
 
 /// Applies moves one at a time until none remain.
-fn settle(machine: &mut Machine, absent: &Absent) -> String {
+fn settle(machine: &mut Machine, absent: &UnresponsiveNodes) -> String {
     let mut text = String::new();
     for _ in 0..100 {
         let Layout { nodes, hubs, placements } = layout(machine);

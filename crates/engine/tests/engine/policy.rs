@@ -6,9 +6,9 @@ use engine::catalog::backup::{CutPoint, Origin, RestoreJob, SetBackup};
 use engine::catalog::drills::{Drill, DrillStep};
 use engine::catalog::recovery::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
 use engine::catalog::{
-    self, AdminOp, ApplyPlan, Approve, Audited, Command, CreateHub, DeleteHub, Guard, HubView, IdReuse,
-    Outcome, RaiseClusterVersion, RecordAuditEvent, Refusal, RemoveHub, Scratch, SetClusterSettings,
-    SetLimits,
+    self, AdminOp, ApplyPlan, Approve, Audited, Command, CreateHub, DeleteHub, Guard, HubLimits, HubView,
+    IdReuse, Outcome, RaiseClusterVersion, RecordAuditEvent, Refusal, RemoveHub, RetentionPeriod, Scratch,
+    SetClusterSettings, SetLimits, SetRetention, SetSubscription,
 };
 
 use crate::drills::{Catalog, SCRATCH, audited, begin, create};
@@ -85,6 +85,53 @@ fn version_6_extends_the_lock_and_audits_its_refusals() {
         assert_eq!(catalog.last_event().1, Outcome::Refused);
         assert_eq!(catalog.plan(&[command]), None);
     }
+}
+
+fn retention(hub: &str, period: Option<Option<u64>>) -> Command {
+    let period = period.map(|hours| RetentionPeriod { seconds: hours.map(|it| it * 3_600) });
+    Command::SetRetention(SetRetention { hub: hub.to_owned(), period })
+}
+
+#[test]
+fn only_a_retention_that_may_be_shorter_needs_approval() {
+    let (mut catalog, mut requests) = (Catalog::guarded(7, APPROVAL), 0);
+    for (period, needs_approval) in [
+        (None, false),
+        (Some(Some(48)), true),
+        (Some(Some(72)), false),
+        (Some(Some(24)), true),
+        (Some(None), false),
+        (None, true),
+        (Some(None), false),
+    ] {
+        if needs_approval {
+            assert_eq!(
+                catalog.by_ann(retention("orders", period)),
+                Some(Refusal::NeedsApproval),
+                "{period:?}"
+            );
+            requests += 1;
+            catalog.approve(requests);
+        }
+        assert_eq!(catalog.by_ann(retention("orders", period)), None, "{period:?}");
+    }
+    assert_eq!(catalog.plan(&[create("new"), retention("new", Some(Some(1)))]), None);
+    assert_eq!(catalog.plan(&[retention("orders", Some(Some(1)))]), Some(Refusal::NeedsApproval));
+}
+
+#[test]
+fn hub_settings_need_version_7_and_obey_the_lock() {
+    let (hub, name) = ("orders".to_owned(), "mail".to_owned());
+    let unsubscribe = SetSubscription { hub, name, webhook: None };
+    let subscribe = SetSubscription { webhook: Some(catalog::Webhook::default()), ..unsubscribe.clone() };
+    let changes = [subscribe, unsubscribe].map(Command::SetSubscription);
+    for command in changes.into_iter().chain([retention("orders", Some(None))]) {
+        assert_eq!(command.policy().since, 7);
+        assert_eq!(Catalog::guarded(7, LOCK).by_ann(command), Some(Refusal::Locked));
+    }
+    let limits = Some(HubLimits { retention: Some(RetentionPeriod::default()), ..HubLimits::default() });
+    let job = RestoreJob { hub: CreateHub { limits, ..CreateHub::default() }, ..RestoreJob::default() };
+    assert_eq!(Command::BeginRestore(Box::new(job)).policy().since, 7);
 }
 
 #[test]

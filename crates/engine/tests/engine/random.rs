@@ -15,6 +15,7 @@ use engine::partition::effect::{Effect, Effects, Reply};
 use engine::partition::feed::command::ConfigureFeed;
 use engine::partition::view::{self, Batch, EntitiesFilter, InstanceView, InstancesFilter, Turn, Waiting};
 use engine::rows::WriteSet;
+use engine::time::StoredTimestamp;
 
 use crate::support::{LINEAGE, Machine, Memory, TestRng, raise_epoch};
 
@@ -22,6 +23,11 @@ pub(crate) const IDS: [&str; 6] = ["a", "b", "c", "a/child", "注文-1", "z"];
 
 fn feed(keep: u64) -> Command {
     Command::ConfigureFeed(ConfigureFeed { keep, subscriptions: vec!["mail".to_owned()] })
+}
+
+/// A reason or a custom status, which is never stored out of line.
+fn note(text: Option<String>) -> Option<String> {
+    text.map(|it| if engine::payload::has_mark(&it) { "note".to_owned() } else { it })
 }
 
 /// Two machines fed the same entries, one of which evicts all rows after each.
@@ -136,16 +142,33 @@ impl World {
                 reuse: flag.then(|| ReusePolicy { replaceable: vec![0, 1, 3, 5, 6, 7] }),
                 ..StartOrchestration::default()
             }),
-            4..=6 => {
-                Command::RaiseEvent(RaiseEvent { instance, request, name: "go".to_owned(), input: text })
-            }
-            7 => Command::Suspend(Suspend { instance, request, reason: text }),
-            8 | 9 => Command::Resume(Resume { instance, request, reason: text }),
-            10 => Command::Terminate(Terminate { instance, request, output: text, recursive: flag }),
+            4..=6 => Command::RaiseEvent(RaiseEvent {
+                instance,
+                request,
+                name: "go".to_owned(),
+                input: text,
+                or_start: None,
+                caller: String::new(),
+            }),
+            7 => Command::Suspend(Suspend { instance, request, reason: note(text), caller: String::new() }),
+            8 | 9 => Command::Resume(Resume { instance, request, reason: note(text), caller: String::new() }),
+            10 => Command::Terminate(Terminate {
+                instance,
+                request,
+                output: text,
+                recursive: flag,
+                caller: String::new(),
+            }),
             11 => Command::Purge(Purge { instance, request, recursive: flag, ..Purge::default() }),
             12 => {
                 let execution = format!("{:032x}", self.dice.next());
-                Command::Restart(Restart { instance, request, execution, recursive: flag })
+                Command::Restart(Restart {
+                    instance,
+                    request,
+                    execution,
+                    recursive: flag,
+                    caller: String::new(),
+                })
             }
             _ => {
                 let to = flag.then(|| ResetPoint { event: self.dice.next() % 8, ..ResetPoint::default() });
@@ -153,15 +176,16 @@ impl World {
                     instance,
                     request,
                     all_failures: text.is_some(),
-                    reason: text,
+                    reason: note(text),
                     relock: !flag,
                     to,
+                    caller: String::new(),
                 })
             }
         }
     }
 
-    pub(crate) fn soon(&mut self) -> Moment {
+    pub(crate) fn soon(&mut self) -> StoredTimestamp {
         let ahead = std::time::Duration::from_millis(self.dice.next() % 20_000);
         self.kept.at.plus(ahead).into()
     }
@@ -219,7 +243,7 @@ impl World {
             delivered: turn.delivered,
             events_processed: self.dice.chance(20).then(|| i32::try_from(self.dice.below(4)).unwrap()),
             actions,
-            custom_status: self.text(),
+            custom_status: note(self.text()),
             replaces_finished: count == 3,
             quirks: Some(WorkerQuirks { may_stop_silently: true, ..WorkerQuirks::default() }),
             ..CompleteOrchestrationTurn::default()
@@ -326,7 +350,7 @@ impl World {
         Some(Command::MarkStuck(MarkStuck { instance, execution, activity, reason: "no worker".to_owned() }))
     }
 
-    fn fail_over(&mut self) {
+    pub(crate) fn fail_over(&mut self) {
         self.kept.fail_over();
         self.forgotten.fail_over();
         self.turns.clear();
@@ -420,7 +444,7 @@ impl World {
     }
 
     /// Ends and removes everything, and executes effects until none are outstanding.
-    fn wind_down(&mut self) {
+    pub(crate) fn wind_down(&mut self) {
         self.apply(feed(0));
         for round in 0..200 {
             self.kept.at = self.kept.at.plus(std::time::Duration::from_secs(60));
@@ -432,6 +456,7 @@ impl World {
                     request: None,
                     output: None,
                     recursive: true,
+                    caller: String::new(),
                 }));
                 self.apply(Command::Purge(Purge { instance, recursive: true, ..Purge::default() }));
             }
@@ -456,6 +481,7 @@ impl World {
                     request: None,
                     output: None,
                     recursive: false,
+                    caller: String::new(),
                 }));
                 self.apply(Command::ForceTerminate(ForceTerminate { instance: instance.clone(), execution }));
                 self.apply(Command::Purge(Purge { instance, recursive: false, ..Purge::default() }));
@@ -510,9 +536,9 @@ impl World {
     }
 }
 
-/// Whether the table holds instances, entities or their pending work.
-fn holds_live_state(tag: u8) -> bool {
-    (0x02..=0x0b).contains(&tag) || tag >= 0x14
+/// Whether the table holds instances, entities or their pending work. 0x60 holds the freezes.
+pub(crate) fn holds_live_state(tag: u8) -> bool {
+    (0x02..=0x0b).contains(&tag) || (tag >= 0x14 && tag != 0x60)
 }
 
 #[test]
@@ -619,7 +645,7 @@ fn a_fan_out_of_ten_thousand_is_linear() {
 
 #[test]
 fn relations_break_only_if_messages_are_lost() {
-    use engine::partition::relations::{Breakage, broken, facts};
+    use engine::partition::relations::{DanglingReference, broken, facts};
     const OUTBOX: u8 = 0x0b;
     let scan = |mut machine: Machine| {
         let (mut all, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
@@ -629,7 +655,7 @@ fn relations_break_only_if_messages_are_lost() {
             next = page.next;
         }
         // A parent may also have been purged or restarted.
-        Vec::from_iter(broken(all).into_iter().filter(|it| it.kind != Breakage::LostParent))
+        Vec::from_iter(broken(all).into_iter().filter(|it| it.kind != DanglingReference::LostParent))
     };
     let mut kinds = BTreeSet::new();
     for seed in 0..12 {
@@ -642,7 +668,11 @@ fn relations_break_only_if_messages_are_lost() {
             kinds.extend(scan(damaged).into_iter().map(|it| it.kind));
         }
     }
-    let expected =
-        [Breakage::LostChild, Breakage::LostLockRequest, Breakage::OrphanedLock, Breakage::LostCall];
+    let expected = [
+        DanglingReference::LostChild,
+        DanglingReference::LostLockRequest,
+        DanglingReference::OrphanedLock,
+        DanglingReference::LostCall,
+    ];
     assert_eq!(kinds, expected.into());
 }

@@ -83,7 +83,13 @@ impl World {
             _ => {
                 let event =
                     Box::new(HistoryEvent { event_id: -1, timestamp: None, kind: Some(self.signal()) });
-                Command::SignalEntity(SignalEntity { entity, request, event })
+                Command::SignalEntity(SignalEntity {
+                    entity,
+                    request,
+                    event,
+                    is_call: false,
+                    caller: String::new(),
+                })
             }
         }
     }

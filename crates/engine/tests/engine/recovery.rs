@@ -1,7 +1,6 @@
 //! Decisions of quorum recovery, from hand-written evidence.
 
-use engine::catalog::WITNESSES_FROM;
-use engine::id::{Lineage, LogId, NodeId};
+use engine::id::{Lineage, LogId, NodeId, WITNESSES_FROM};
 use engine::partition::maintenance::{ChannelRepair, Cursors, Sequences};
 use engine::recovery::{
     Condition, Decision, Evidence, Loss, Membership, Position, Refusal, Source, Span, Survivors, Verdict,

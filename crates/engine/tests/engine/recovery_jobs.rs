@@ -1,7 +1,7 @@
 //! The recovery job in the catalog, and the channel repairs that it applies to partitions.
 
 use engine::catalog::recovery::{
-    AdoptedTable, CursorReport, Founded, PartitionRecovery, RecoveryJob, RecoveryStage, RecoveryStep,
+    AdoptedTable, CursorReport, LineageStart, PartitionRecovery, RecoveryJob, RecoveryStage, RecoveryStep,
     SealReport, Selection, Selections, Task, recoveries,
 };
 use engine::catalog::{self, Refusal, Reply};
@@ -93,7 +93,7 @@ fn a_node_that_returns_before_the_founding_restarts_the_selection() {
     assert_eq!(job.partitions[0].repairs[0].lost, Some(Sequences { first: 1, last: 3 }));
     assert_eq!(catalog.apply(job.update(RecoveryStep::Replicated(())).into()), OUTDATED);
     let placement = catalog.see(|rows| catalog::placement(rows, HubId(1), PartitionId(0)));
-    assert_eq!(placement.founded, Some(Founded { lineage: 2, index: 16 }));
+    assert_eq!(placement.founded, Some(LineageStart { lineage: 2, index: 16 }));
     assert_eq!(
         (placement.replicas[0].node, placement.first),
         (NodeId(2), vec![placement.replicas[0].replica])

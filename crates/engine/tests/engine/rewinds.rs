@@ -39,14 +39,17 @@ fn command(words: &Words, request: Option<RequestId>) -> Rewind {
         all_failures: words.has("all"),
         relock: words.has("relock"),
         to,
+        caller: String::new(),
     }
 }
 
 pub(crate) fn preview(machine: &mut Machine, words: &Words) -> String {
     let (command, gaps) = prepare(machine, words, None);
     let preview = machine.submit(|rows| rewind_preview::preview(rows, &command));
-    let steps =
-        preview.steps.iter().map(|it| format!("{} {} {:?}: {:?}\n", it.event, it.kind, it.name, it.fate()));
+    let steps = preview
+        .steps
+        .iter()
+        .map(|it| format!("{} {} {:?}: {:?}\n", it.event, it.kind, it.name, it.outcome()));
     steps
         .chain(preview.blocked.map(|it| format!("{it:?}\n")))
         .chain(preview.unlocked.iter().map(|it| format!("unlocks {it}\n")))

@@ -5,22 +5,23 @@
 //! `generation` is given.
 
 use engine::limits::SCHEDULES_MAX;
-use engine::partition::command::{Command, Moment};
+use engine::partition::command::Command;
 use engine::partition::effect::{Effect, Effects, Refusal, Reply};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::{
     Change, ChangeSchedule, DeleteSchedule, FireSchedule, PauseSchedule, PutSchedule, ResumeSchedule, Run,
     Spec,
 };
+use engine::time::StoredTimestamp;
 
 use crate::support::{Machine, Memory};
 use crate::words::{Words, moment};
 
-fn run(words: &Words, tick: Moment) -> Run {
+fn run(words: &Words, tick: StoredTimestamp) -> Run {
     Run { tick, instance: format!("{}:{}", words.id(), tick.seconds), execution: "e".repeat(32) }
 }
 
-pub(crate) fn command(words: &Words, known: Option<&ScheduleView>, now: Moment) -> Command {
+pub(crate) fn command(words: &Words, known: Option<&ScheduleView>, now: StoredTimestamp) -> Command {
     let (name, request) = (words.id().to_owned(), None);
     let next = words.get("next").map(|next| moment(&next));
     let change = match words.verb() {
@@ -89,7 +90,7 @@ fn a_partition_refuses_schedules_beyond_its_limit() {
     let mut machine = Machine::led(Memory::Keeps);
     let mut submit = |text: String| {
         let words = Words::parse(&text);
-        let (effects, _) = machine.apply(command(&words, None, Moment::default()));
+        let (effects, _) = machine.apply(command(&words, None, StoredTimestamp::default()));
         reply(&effects).cloned()
     };
     for number in 0..SCHEDULES_MAX {
@@ -107,7 +108,7 @@ fn a_partition_refuses_schedules_beyond_its_limit() {
 fn a_schedule_records_when_it_was_triggered() {
     let mut machine = Machine::led(Memory::Keeps);
     for text in ["schedule a create", "trigger a"] {
-        machine.apply(command(&Words::parse(text), None, Moment::default()));
+        machine.apply(command(&Words::parse(text), None, StoredTimestamp::default()));
     }
     let view = machine.submit(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
     assert_eq!((view.triggered, view.fired), (Some(view.updated), None));

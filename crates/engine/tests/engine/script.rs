@@ -15,13 +15,12 @@ use engine::partition::effect::{Effect, Effects};
 use engine::partition::entities::waits;
 use engine::partition::singletons;
 use engine::partition::view::{self, Batch, EntitiesFilter, EntitiesKind, Turn};
-use engine::payload;
 use prost::Message as _;
 
 use crate::entity_words;
 use crate::support::{LEASE, LINEAGE, Machine, Memory, raise_epoch};
 use crate::words::{self, Words};
-use crate::{collections, feed, imports, maintenance_words, payloads, rewinds, schedules};
+use crate::{backlogs, collections, feed, imports, maintenance_words, payloads, rewinds, schedules};
 
 pub(crate) struct Script {
     machine: Machine,
@@ -58,6 +57,7 @@ impl Script {
     }
 
     /// Runs one line and returns its output.
+    #[expect(clippy::too_many_lines, reason = "one arm for each verb")]
     pub(crate) fn run(&mut self, line: &str) -> String {
         let words = Words::parse(line);
         let output = match words.verb() {
@@ -65,6 +65,7 @@ impl Script {
             "show" if words.id().starts_with('@') => self.show_entity(words.id()),
             "show" => self.show(words.id()),
             "batch" => self.hand_out_batch(words.id()),
+            "result" => entity_words::call_result(&mut self.machine, words.id()),
             "entities" => self.entities(&words),
             "locks" => self.locks(),
             "history" => self.history(words.id()),
@@ -95,8 +96,11 @@ impl Script {
             "report-backup" => self.apply(feed::report_backup(&words)),
             "maintain" => self.apply(maintenance_words::operation(line).into()),
             "maintenance" => maintenance_words::show(&mut self.machine),
+            "erase" => crate::erasure::erase_words(&mut self.machine, line),
+            "find" => crate::erasure::find(&self.machine, words.id()),
             "backfill" => self.apply(Command::BackfillIndex(Default::default())),
             "newest" => crate::search::show_newest(&mut self.machine),
+            "tagged" => crate::search::show_tagged(&mut self.machine, words.id()),
             "complete-all" => self.complete_all(),
             "lead" => self.lead(),
             "follow" => self.follow(),
@@ -123,7 +127,9 @@ impl Script {
             "part" => self.apply(payloads::part(&words)),
             _ => {
                 let mut command = self.command(&words, line);
-                payload::visit_texts(&mut command, &mut payloads::name);
+                command.visit_texts(&mut payloads::name);
+                command.set_caller(&by(&words));
+                let command = backlogs::as_logged(&mut self.machine, command);
                 self.apply(command)
             }
         };
@@ -186,31 +192,47 @@ impl Script {
         let instance = words.id().to_owned();
         let request = request(words);
         match words.verb() {
-            "start" => Command::StartOrchestration(StartOrchestration {
-                instance,
-                request,
-                execution: words.get("execution").unwrap_or_else(|| "e".repeat(32)),
-                name: words.get("name").unwrap_or_else(|| "order".to_owned()),
-                version: words.get("version"),
-                input: words.get("input"),
-                scheduled_start: words.get("at").map(|at| words::moment(&at)),
-                reuse: words.get("reuse").map(|list| ReusePolicy { replaceable: words::statuses(&list) }),
-                tags: words.get("tag").into_iter().map(|tag| (tag, "yes".to_owned())).collect(),
-                trace: None,
-            }),
+            "start" => Command::StartOrchestration(start(words)),
             "raise" => {
                 let (name, input) = (words.at(2).to_owned(), words.get("input"));
-                Command::RaiseEvent(RaiseEvent { instance, request, name, input })
+                let or_start = words.get("or-start").map(|name| {
+                    let input = words.get("start-input");
+                    Box::new(StartOrchestration { request: None, name, input, ..start(words) })
+                });
+                Command::RaiseEvent(RaiseEvent {
+                    instance,
+                    request,
+                    name,
+                    input,
+                    or_start,
+                    caller: String::new(),
+                })
             }
-            "suspend" => Command::Suspend(Suspend { instance, request, reason: words.get("reason") }),
-            "resume" => Command::Resume(Resume { instance, request, reason: words.get("reason") }),
+            "suspend" => Command::Suspend(Suspend {
+                instance,
+                request,
+                reason: words.get("reason"),
+                caller: String::new(),
+            }),
+            "resume" => Command::Resume(Resume {
+                instance,
+                request,
+                reason: words.get("reason"),
+                caller: String::new(),
+            }),
             "terminate" => {
                 let (output, recursive) = (words.get("output"), words.has("recursive"));
-                Command::Terminate(Terminate { instance, request, output, recursive })
+                Command::Terminate(Terminate { instance, request, output, recursive, caller: String::new() })
             }
-            "signal" => {
+            "signal" | "call" => {
                 let event = Box::new(entity_words::signal(words, self.machine.at));
-                Command::SignalEntity(SignalEntity { entity: instance, request, event })
+                Command::SignalEntity(SignalEntity {
+                    entity: instance,
+                    request,
+                    event,
+                    is_call: words.verb() == "call",
+                    caller: String::new(),
+                })
             }
             "delete" => Command::DeleteEntity(DeleteEntity { entity: instance, request, caller: by(words) }),
             "resume-entity" => Command::ResumeEntity(ResumeEntity { entity: instance, request }),
@@ -224,12 +246,25 @@ impl Script {
             "purge" => purge(instance, request, words),
             "restart" => {
                 let execution = words.get("execution").unwrap_or_else(|| "f".repeat(32));
-                Command::Restart(Restart { instance, request, execution, recursive: words.has("recursive") })
+                Command::Restart(Restart {
+                    instance,
+                    request,
+                    execution,
+                    recursive: words.has("recursive"),
+                    caller: String::new(),
+                })
             }
             "rewind" => Command::Rewind(rewinds::prepare(&mut self.machine, words, request).0),
             "answer" => self.answer(words, line),
             "activity" => self.activity(words),
             "stuck" => self.stuck(words),
+            "cancel-activity" => Command::CancelActivity(CancelActivity {
+                instance,
+                request,
+                activity: Some(self.remembered(words).0),
+                reason: words.get("reason").unwrap_or_default(),
+                is_repeated: words.has("repeated"),
+            }),
             "force" => {
                 let id = InstanceId::parse(&instance).unwrap();
                 let found = self.machine.submit(|rows| view::instance(rows, &id, false));
@@ -301,6 +336,7 @@ impl Script {
             custom_status: words.get("status"),
             replaces_finished: words.get("reuse").is_some(),
             trace: None,
+            carried: None,
             version: words
                 .get("patch")
                 .map(|patch| Box::new(engine::event::CodeVersion { patches: vec![patch], name: None })),
@@ -317,7 +353,7 @@ impl Script {
     fn answer_together(&mut self, line: &str) -> String {
         let turn = |line| {
             let mut command = self.answer(&Words::parse(line), line);
-            payload::visit_texts(&mut command, &mut payloads::name);
+            command.visit_texts(&mut payloads::name);
             let Command::CompleteOrchestrationTurn(turn) = command else { panic!("not a turn: {line}") };
             turn
         };
@@ -565,7 +601,26 @@ impl Script {
 }
 
 /// The gateway's request number (0 for an idempotency key), or the id of a retried start.
+fn start(words: &Words) -> StartOrchestration {
+    StartOrchestration {
+        instance: words.id().to_owned(),
+        request: request(words),
+        execution: words.get("execution").unwrap_or_else(|| "e".repeat(32)),
+        name: words.get("name").unwrap_or_else(|| "order".to_owned()),
+        version: words.get("version"),
+        input: words.get("input"),
+        scheduled_start: words.get("at").map(|at| words::moment(&at)),
+        reuse: words.get("reuse").map(|list| ReusePolicy { replaceable: words::statuses(&list) }),
+        tags: words.get("tag").into_iter().map(|tag| (tag, "yes".to_owned())).collect(),
+        trace: None,
+        caller: String::new(),
+    }
+}
+
 fn request(words: &Words) -> Option<RequestId> {
+    if let Some(source) = words.get("once") {
+        return Some(RequestId { source, counter: 0 });
+    }
     if words.has("again") {
         return words.get("execution").map(|execution| RequestId::of_start(&execution));
     }

@@ -1,48 +1,36 @@
-//! A search finds exactly its matches, with a bounded number of reads per query.
+//! A search finds exactly its matches, with a bounded number of reads per query and step.
 
-use bytes::Bytes;
-use engine::id::InstanceId;
 use engine::partition::StatusName;
 use engine::partition::command::{BackfillIndex, Command, Purge, StartOrchestration, Terminate};
-use engine::partition::search::{self, Attributes, Period, Position, Search, Store};
-use engine::rows::{Corrupt, Key, Range};
+use engine::partition::search::{self, Attributes, Period, Position, Query, Search, TAG_INDEX_SINCE};
 use engine::time::Timestamp;
 
+use crate::search_client::{Client, Reads, ids};
 use crate::support::{Machine, Memory};
 
 /// More than one query scans.
 const INSTANCES: i64 = 18_000;
 const PAGE: usize = 10;
-
-struct CountingStore<'a> {
-    machine: &'a Machine,
-    reads: usize,
-}
-
-impl Store for CountingStore<'_> {
-    type Error = Corrupt;
-
-    fn scan(&mut self, range: &Range) -> Result<Vec<(Key, Bytes)>, Corrupt> {
-        let rows = self.machine.store.range(range.from.clone().into_bytes()..range.to.clone().into_bytes());
-        let rows = rows.take(range.limit).map(|(key, row)| (Key::from_bytes(key.clone()), row.clone()));
-        let rows = Vec::from_iter(rows);
-        self.reads += rows.len();
-        Ok(rows)
-    }
-
-    fn get(&mut self, key: &Key) -> Result<Option<Bytes>, Corrupt> {
-        self.reads += 1;
-        Ok(self.machine.store.get(key.as_bytes()).cloned())
-    }
-}
+/// Two names with one section in the index by name.
+const SAME_HASH: [&str; 2] = ["n12074", "n89342"];
 
 fn time(number: i64) -> Timestamp {
     Timestamp::new(2_000 + number, 0)
 }
 
-fn populated() -> Machine {
+fn all() -> Search {
+    Search::by_status(|_, _| true)
+}
+
+fn with(change: fn(&mut Attributes)) -> Search {
+    let mut search = all();
+    change(&mut search.attributes);
+    search
+}
+
+fn populated(instances: i64) -> Machine {
     let mut machine = Machine { cluster_version: 4, ..Machine::led(Memory::Keeps) };
-    for number in 0..INSTANCES {
+    for number in 0..instances {
         machine.at = time(number);
         let instance = format!("{number:05}");
         machine.apply(Command::StartOrchestration(StartOrchestration {
@@ -50,7 +38,8 @@ fn populated() -> Machine {
             execution: format!("{number:032}"),
             name: if number % 1_000 == 0 { "refund" } else { "refunds" }.to_owned(),
             version: (number % 3 != 0).then(|| "2".to_owned()),
-            tags: [("a=b".to_owned(), format!("c={}", number % 70))].into(),
+            tags: [("a=b".to_owned(), format!("c={}", number % 70)), ("order".to_owned(), instance.clone())]
+                .into(),
             ..StartOrchestration::default()
         }));
         if number % 50 == 0 {
@@ -60,37 +49,32 @@ fn populated() -> Machine {
     machine
 }
 
+/// Returns the number of entries.
+pub(crate) fn backfill(machine: &mut Machine) -> usize {
+    let (version, mut entries) = (machine.cluster_version, 0);
+    while !machine.submit(|rows| search::is_indexed(rows, version)) {
+        machine.apply(Command::BackfillIndex(BackfillIndex {}));
+        entries += 1;
+    }
+    entries
+}
+
 /// Compares pages and counts with the expected matches. Returns the rows read for the pages and for the count.
 #[track_caller]
 fn check(machine: &mut Machine, search: &Search, is_match: fn(&i64) -> bool) -> [usize; 2] {
-    let statistics = machine.submit(search::statistics);
     let expected = Vec::from_iter((0..INSTANCES).filter(is_match).map(|number| format!("{number:05}")));
     [Some(300), None].map(|limit| {
-        let (mut ids, mut count, mut reads, mut after) = (Vec::new(), 0, 0, None::<InstanceId>);
-        loop {
-            let mut store = CountingStore { machine, reads: 0 };
-            let found = search::run(&mut store, &statistics, search, after.as_ref(), limit).unwrap();
-            assert!(store.reads < 17_000 && found.page.instances.len() <= limit.unwrap_or(0));
-            ids.extend(found.page.instances.iter().map(|view| view.instance.to_string()));
-            (count, reads) = (count + found.count, reads + store.reads);
-            let Some(next) = found.page.next else { break };
-            assert!(after.replace(next.clone()) < Some(next), "the search advances");
-        }
+        let mut client = Client::of(machine);
+        let (count, views) = client.by_id(search, limit);
         assert_eq!(usize::try_from(count), Ok(expected.len()), "{search:?}");
-        assert!(limit.is_none() || ids == expected, "{search:?}");
-        reads
+        assert!(limit.is_none() || ids(&views) == expected, "{search:?}");
+        client.reads.rows()
     })
 }
 
 #[test]
 fn pages_and_counts_cover_exactly_the_matches() {
-    let machine = &mut populated();
-    let all = || Search::by_status(|_, _| true);
-    let with = |change: fn(&mut Attributes)| {
-        let mut search = all();
-        change(&mut search.attributes);
-        search
-    };
+    let machine = &mut populated(INSTANCES);
     check(machine, &with(|it| it.name = Some("refund".to_owned())), |n| n % 1_000 == 0);
     check(machine, &with(|it| it.version = Some(String::new())), |n| n % 3 == 0);
     check(machine, &with(|it| it.tags = vec!["a=b=c=6".to_owned(), "a=b".to_owned()]), |n| n % 70 == 6);
@@ -111,14 +95,72 @@ fn pages_and_counts_cover_exactly_the_matches() {
     let [_, counting] = check(machine, &recent, |n| n % 50 == 0 && (17_000..17_500).contains(n));
     assert_eq!(counting, 10, "the index of end times answers this count");
 
-    while !machine.submit(search::is_indexed) {
-        machine.apply(Command::BackfillIndex(BackfillIndex {}));
-    }
+    backfill(machine);
     assert_indexes_bound_the_reads(machine);
+    assert_rare_matches_cost_the_same_in_both_orders(machine);
+
+    let small = &mut populated(INSTANCES / 10);
+    for machine in [&mut *small, &mut *machine] {
+        machine.cluster_version = TAG_INDEX_SINCE;
+        backfill(machine);
+    }
+    assert_eq!(reads_for_one_tag(small), [Reads { scanned: 1, lookups: 1 }; 3]);
+    assert_eq!(reads_for_one_tag(machine), reads_for_one_tag(small));
+    assert_counts_read_one_index(machine);
+}
+
+/// By id, newest first, and for a count.
+fn reads_for_one_tag(machine: &mut Machine) -> [Reads; 3] {
+    let search = with(|it| it.tags = vec!["order=00777".to_owned()]);
+    let ways: [fn(&mut Client, &Search) -> bool; 3] = [
+        |client, search| ids(&client.by_id(search, Some(PAGE)).1) == ["00777"],
+        |client, search| ids(&client.newest(search, Position::default(), PAGE)) == ["00777"],
+        |client, search| client.count(search) == 1,
+    ];
+    ways.map(|finds_it| {
+        let mut client = Client::of(machine);
+        assert!(finds_it(&mut client, &search));
+        client.reads
+    })
+}
+
+fn assert_counts_read_one_index(machine: &mut Machine) {
+    let mut client = Client::of(machine);
+    assert_eq!((client.count(&with(|it| it.tags = vec!["order".to_owned()])), client.scans), (18_000, 0));
+    assert!(client.reads.scanned <= 18_000 && client.reads.lookups < 200, "{:?}", client.reads);
+}
+
+fn assert_rare_matches_cost_the_same_in_both_orders(machine: &mut Machine) {
+    let absent = || with(|it| it.version = Some("absent".to_owned()));
+    let mut named = absent();
+    named.attributes.name = Some("refunds".to_owned());
+    let searches = [
+        absent(),
+        named,
+        with(|it| it.tags = vec!["order=00777".to_owned()]),
+        with(|it| it.id_contains = "7999".to_owned()),
+        with(|it| it.custom_status = Some("absent".to_owned())),
+        with(|it| it.updated = Period::new(None, Some(time(3)))),
+        Search { cause: Some(1), ..all() },
+        Search { prefix: "0".to_owned(), ..absent() },
+        Search { created: Period::new(Some(time(17_500)), None), ..absent() },
+        Search { attributes: absent().attributes, ..Search::by_status(|it, _| it == StatusName::Terminated) },
+    ];
+    for search in searches {
+        let mut client = Client::of(machine);
+        let mut expected = ids(&client.by_id(&search, Some(5 * PAGE)).1);
+        expected.reverse();
+        let by_id = std::mem::take(&mut client.reads);
+        assert_eq!(ids(&client.newest(&search, Position::default(), 5 * PAGE)), expected, "{search:?}");
+        assert!(
+            4 * client.reads.cost() <= 5 * by_id.cost(),
+            "{:?}, by id {by_id:?}: {search:?}",
+            client.reads
+        );
+    }
 }
 
 fn assert_indexes_bound_the_reads(machine: &mut Machine) {
-    let all = || Search::by_status(|_, _| true);
     let terminated = || Search::by_status(|status, _| status == StatusName::Terminated);
     let named = |name: &str, mut search: Search| {
         search.attributes.name = Some(name.to_owned());
@@ -130,7 +172,11 @@ fn assert_indexes_bound_the_reads(machine: &mut Machine) {
         for _ in 0..3 {
             let Some(position) = after else { return assert_eq!(expected.next(), None) };
             let (found, reads) = newest(machine, &search, position);
-            assert_eq!(ids(&found), Vec::from_iter(expected.by_ref().take(PAGE)), "{search:?}");
+            assert_eq!(
+                ids(&found.page.instances),
+                Vec::from_iter(expected.by_ref().take(PAGE)),
+                "{search:?}"
+            );
             assert!(reads <= reads_max, "{reads} rows were read for {search:?}");
             after = found.next_position;
         }
@@ -153,28 +199,79 @@ fn assert_indexes_bound_the_reads(machine: &mut Machine) {
         "a rare name needs no scan in id order either: {by_id:?}"
     );
 
-    let mut unindexed = all();
-    unindexed.attributes.version = Some("absent".to_owned());
+    let unindexed = with(|it| it.version = Some("absent".to_owned()));
     let (found, reads) = newest(machine, &unindexed, Position::default());
-    assert!(found.next_position.is_some() && reads < 6_000, "{reads}");
+    assert!(
+        found.next_position.is_some() && reads < 6_000,
+        "a query that may not scan returns a cursor: {reads}"
+    );
 }
 
-/// A page, and the number of rows read for it.
+/// The result of one query, and the number of rows read for it.
 fn newest(machine: &mut Machine, search: &Search, after: Position) -> (search::Matches, usize) {
-    let statistics = machine.submit(search::statistics);
-    let search = Search { newest_after: Some(after), ..search.clone() };
-    let mut store = CountingStore { machine, reads: 0 };
-    (search::run(&mut store, &statistics, &search, None, Some(PAGE)).unwrap(), store.reads)
-}
-
-fn ids(found: &search::Matches) -> Vec<String> {
-    found.page.instances.iter().map(|view| view.instance.to_string()).collect()
+    let (search, mut client) = (Search { newest_after: Some(after), ..search.clone() }, Client::of(machine));
+    (client.query(Query { search: &search, after: None, limit: Some(PAGE) }), client.reads.rows())
 }
 
 /// The transcript command `newest`.
 pub(crate) fn show_newest(machine: &mut Machine) -> String {
-    let (found, _) = newest(machine, &Search::by_status(|_, _| true), Position::default());
-    if found.lacks_index { "not indexed\n".to_owned() } else { ids(&found).join(" ") + "\n" }
+    let (found, _) = newest(machine, &all(), Position::default());
+    if found.needs_scan { "not indexed\n".to_owned() } else { ids(&found.page.instances).join(" ") + "\n" }
+}
+
+/// The transcript command `tagged KEY` or `tagged KEY:VALUE`.
+pub(crate) fn show_tagged(machine: &mut Machine, tag: &str) -> String {
+    if !machine.submit(|rows| search::is_indexed(rows, TAG_INDEX_SINCE)) {
+        return "not indexed\n".to_owned();
+    }
+    let mut search = all();
+    search.attributes.tags.push(tag.replace(':', "="));
+    let found = ids(&newest(machine, &search, Position::default()).0.page.instances);
+    if found.is_empty() { "none\n".to_owned() } else { found.join(" ") + "\n" }
+}
+
+fn tagged_start(instance: usize, tags: usize) -> Command {
+    Command::StartOrchestration(StartOrchestration {
+        instance: instance.to_string(),
+        execution: format!("{instance:032}"),
+        name: "order".to_owned(),
+        tags: (0..tags).map(|tag| (tag.to_string(), String::new())).collect(),
+        ..StartOrchestration::default()
+    })
+}
+
+#[test]
+fn a_tag_adds_two_rows_and_an_instance_without_tags_none() {
+    let rows = |cluster_version, tags| {
+        let mut machine = Machine { cluster_version, ..Machine::led(Memory::Keeps) };
+        machine.apply(tagged_start(0, tags)).1.len()
+    };
+    assert_eq!([0, 3].map(|tags| rows(TAG_INDEX_SINCE, tags) - rows(TAG_INDEX_SINCE - 1, tags)), [0, 6]);
+}
+
+#[test]
+fn a_backfill_entry_ends_early_if_instances_have_many_tags() {
+    let mut machine = Machine { cluster_version: TAG_INDEX_SINCE - 1, ..Machine::led(Memory::Forgets) };
+    for instance in 0..20 {
+        machine.apply(tagged_start(instance, 64));
+    }
+    machine.cluster_version = TAG_INDEX_SINCE;
+    assert_eq!(backfill(&mut machine), 3);
+    machine.check();
+}
+
+#[test]
+fn names_that_share_an_index_section_are_counted_apart() {
+    let mut machine = Machine::led(Memory::Keeps);
+    for (number, name) in SAME_HASH.into_iter().cycle().take(5).enumerate() {
+        let Command::StartOrchestration(start) = tagged_start(number, 0) else { panic!("a start") };
+        machine.apply(Command::StartOrchestration(StartOrchestration { name: name.to_owned(), ..start }));
+    }
+    for (name, expected) in SAME_HASH.into_iter().zip([3, 2]) {
+        let (mut search, mut client) = (all(), Client::of(&mut machine));
+        search.attributes.name = Some(name.to_owned());
+        assert_eq!(client.count(&search), expected);
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use engine::mutants;
 
 use crate::scenarios::{run_transcript, transcripts};
-use crate::{catalog, models, overlay, recovery};
+use crate::{catalog, models, overlay, recovery, transfers};
 
 fn transcript_differs(text: &str, transcript_of: fn(&str) -> String) -> bool {
     catch_unwind(AssertUnwindSafe(|| transcript_of(text))).ok().as_deref() != Some(text)
@@ -21,6 +21,7 @@ fn is_seen() -> bool {
             .iter()
             .any(|name| transcript_differs(&catalog::transcript(name), catalog::run_transcript))
         || transcripts().iter().any(|(_, text)| transcript_differs(text, run_transcript))
+        || catch_unwind(|| transfers::passes_agree(0..6)).is_err()
         || !matches!(catch_unwind(models::seed_sets::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::serving::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::lease::explore), Ok(Ok(_)))

@@ -53,7 +53,7 @@ impl Clone for Machine {
 impl Machine {
     pub(crate) fn new(memory: Memory) -> Self {
         let id = LogId { term: 1, index: 0 };
-        let (at, cluster_version) = (Timestamp::new(1_000, 0), engine::catalog::CLUSTER_VERSION);
+        let (at, cluster_version) = (Timestamp::new(1_000, 0), engine::cluster_version::CLUSTER_VERSION);
         Self {
             rows: WorkingSet::new(),
             store: BTreeMap::new(),
@@ -141,7 +141,7 @@ impl Machine {
                 Err(needs) => {
                     // `needs` answers for the current cluster version, and an older one may read other rows.
                     assert!(
-                        self.cluster_version < engine::catalog::CLUSTER_VERSION,
+                        self.cluster_version < engine::cluster_version::CLUSTER_VERSION,
                         "{needs:?} were not announced"
                     );
                     self.load(&needs);

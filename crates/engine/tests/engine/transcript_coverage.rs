@@ -16,9 +16,17 @@ const TAG_MAX: u32 = 300;
 
 /// Whether each `Struct.field` and `Struct::Variant` has been seen with a value.
 #[derive(Default)]
-struct Parts(BTreeMap<String, bool>);
+pub(crate) struct Parts(BTreeMap<String, bool>);
 
 impl Parts {
+    /// Whether the message sets something that no earlier one has.
+    pub(crate) fn adds(&mut self, message: &dyn Debug) -> bool {
+        let count = |parts: &Self| parts.0.values().filter(|is_set| **is_set).count();
+        let before = count(self);
+        self.add(message);
+        count(self) > before
+    }
+
     fn add(&mut self, message: &dyn Debug) {
         let (text, mut structs) = (format!("{message:#?}"), Vec::new());
         for line in text.lines().map(str::trim) {

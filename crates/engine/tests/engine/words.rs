@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use engine::event::*;
-use engine::partition::command::{self as command, Command, LockRoute, Message, MessageBody, Moment};
+use engine::partition::command::{self as command, Command, LockRoute, Message, MessageBody};
 use engine::partition::effect::{Effect, Growth, Reply};
 use engine::partition::view::InstanceView;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use prost::Message as _;
 
 use crate::entity_words;
@@ -55,8 +55,8 @@ impl Words {
     }
 }
 
-pub(crate) fn moment(seconds: &str) -> Moment {
-    Moment { seconds: seconds.parse().unwrap(), nanos: 0 }
+pub(crate) fn moment(seconds: &str) -> StoredTimestamp {
+    StoredTimestamp { seconds: seconds.parse().unwrap(), nanos: 0 }
 }
 
 pub(crate) fn statuses(list: &str) -> Vec<i32> {
@@ -110,6 +110,7 @@ fn complete(status: i32, words: &Words) -> ActionKind {
             .map(raised)
             .collect(),
         failure_details: words.get("because").map(|text| failure(&text)),
+        tags: words.get("tag").into_iter().map(|tag| (tag, "next".to_owned())).collect(),
         ..Default::default()
     })
 }
@@ -247,6 +248,9 @@ pub(crate) fn event(event: &HistoryEvent) -> String {
         EventKind::SubOrchestrationInstanceFailed(e) => {
             format!("ChildFailed of {} {}", e.task_scheduled_id, details(e.failure_details.as_ref()))
         }
+        EventKind::Generic(_) if let Some(it) = engine::partition::callers::Request::of(event) => {
+            format!("Request {} {:?} by {}", it.verb, it.name, it.caller)
+        }
         other => entity_words::event(id, other),
     }
 }
@@ -257,8 +261,9 @@ pub(crate) fn effect(effect: &Effect) -> String {
             format!("offer turn of {instance}, {name} {version}").trim_end().to_owned()
         }
         Effect::OfferBatch { entity } => format!("offer batch of {entity}"),
-        Effect::OfferActivity { activity, name, version } => {
-            format!("offer activity {} of {}, {name} {version}", key(activity), activity.instance)
+        Effect::OfferActivity { activity, name, version, is_cancelled } => {
+            let cancelled = if *is_cancelled { "cancelled " } else { "" };
+            format!("offer {cancelled}activity {} of {}, {name} {version}", key(activity), activity.instance)
                 .trim_end()
                 .to_owned()
         }
@@ -273,6 +278,9 @@ pub(crate) fn effect(effect: &Effect) -> String {
         Effect::Reply(reply) => format!("reply {}", answer(reply)),
         Effect::Send { to, upto } => format!("send to {to} up to {upto}"),
         Effect::Acknowledge { to, upto } => format!("acknowledge to {to} up to {upto}"),
+        Effect::InstanceChanged { instance, .. } if engine::id::EntityId::is_meant(instance.as_str()) => {
+            format!("wake the callers of {instance}")
+        }
         Effect::InstanceChanged { instance, status: None } => format!("removed {instance}"),
         Effect::InstanceChanged { instance, status: Some(status) } => {
             format!("changed {instance} to {}", format!("{status:?}").to_lowercase())

@@ -5,7 +5,9 @@ use serde_json::value::RawValue;
 use super::Input::{Argument, Flag, Hub, Json, Lines, Target, Text};
 use super::{Action, Field, Input, drain, rewind};
 use crate::client::{Call, Result, invalid};
+use crate::pages::approvals;
 use crate::params::Params;
+use crate::permissions::need;
 
 const fn field(name: &'static str, label: &'static str, input: Input) -> Field {
     Field { name, label, input }
@@ -17,10 +19,13 @@ const INSTANCE: Field = field("id", "Instance", Target);
 const ENTITY: Field = field("id", "Entity", Target);
 const SCHEDULE: Field = field("id", "Schedule", Target);
 const SERVICE: Field = field("id", "Service", Target);
+const UPGRADE: Field = field("id", "Upgrade", Target);
+const UPGRADED: Field = field("service", "Service", Input::Fixed);
 const NODE: Field = field("id", "Node", Target);
 const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
+const DRY_RUN: Field = field("dry-run", "Only preview, and change nothing", Flag);
 const POINT: Field =
     field("at", "Restore point (with its time zone)", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
 
@@ -38,6 +43,7 @@ pub(super) const ACTIONS: &[Action] = &[
             field("input", "Input (JSON)", Json),
             field("tag", "Tags (one name=value per line)", Lines),
         ],
+        need: need::<api::StartInstance>(),
         call: start,
         result: "instance",
         done: "Instance started",
@@ -48,6 +54,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Sends an external event. It is kept until the orchestration waits for it.",
         is_destructive: false,
         fields: &[HUB, INSTANCE, field("event", "Event name", Argument), DATA],
+        need: need::<api::RaiseEvent>(),
         call: |hub, form| {
             Ok(api::raise_event(hub, form.get("id"), form.get("event"), json(form, "data")?.as_deref())
                 .into())
@@ -61,6 +68,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Stops the orchestration until it is resumed. Events and results are kept.",
         is_destructive: false,
         fields: &[HUB, INSTANCE, REASON],
+        need: need::<api::SuspendInstance>(),
         call: |hub, form| Ok(api::suspend_instance(hub, form.get("id"), &reason(form)).into()),
         result: "instance",
         done: "Suspension requested",
@@ -71,9 +79,23 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Continues a suspended or stuck orchestration, or retries a held one now.",
         is_destructive: false,
         fields: &[HUB, INSTANCE, REASON],
+        need: need::<api::ResumeInstance>(),
         call: |hub, form| Ok(api::resume_instance(hub, form.get("id"), &reason(form)).into()),
         result: "instance",
         done: "Resumption requested",
+    },
+    Action {
+        verb: "instance cancel-activity",
+        label: "Cancel activity",
+        effect: "Tells the activity to stop at its next heartbeat. Once it has, the orchestration sees it fail.",
+        is_destructive: true,
+        fields: &[HUB, INSTANCE, field("task", "Task ID", Target), REASON],
+        need: need::<api::CancelActivity>(),
+        call: |hub, form| {
+            Ok(api::cancel_activity(hub, form.get("id"), form.get("task"), &reason(form)).into())
+        },
+        result: "instance",
+        done: "Cancellation requested",
     },
     Action {
         verb: "instance terminate",
@@ -86,6 +108,7 @@ pub(super) const ACTIONS: &[Action] = &[
             field("result", "Output (JSON)", Json),
             field("not-recursive", "Leave sub-orchestrations running", Flag),
         ],
+        need: need::<api::TerminateInstance>(),
         call: terminate,
         result: "instance",
         done: "Termination requested",
@@ -103,6 +126,7 @@ pub(super) const ACTIONS: &[Action] = &[
             field("relock", "Continue a critical section whose entities may have changed", Flag),
             field("allow-repeats", "Rewind even if the preview shows that work may be repeated", Flag),
         ],
+        need: need::<api::RewindInstance>(),
         call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
         result: "instance",
         done: "Instance rewound",
@@ -117,6 +141,7 @@ pub(super) const ACTIONS: &[Action] = &[
             INSTANCE,
             field("latest-input", "If it has continued as new, use its latest input", Flag),
         ],
+        need: need::<api::RestartInstance>(),
         call: |hub, form| {
             let query = api::RestartQuery { latest_input: form.has("latest-input").then_some(true) };
             Ok(api::restart_instance(hub, form.get("id"), &query).into())
@@ -130,6 +155,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Deletes the instance and its history. Only a backup can bring it back.",
         is_destructive: true,
         fields: &[HUB, INSTANCE, field("recursive", "Also purge sub-orchestrations", Flag)],
+        need: need::<api::PurgeInstance>(),
         call: |hub, form| {
             Ok(api::purge_instance(
                 hub,
@@ -142,11 +168,48 @@ pub(super) const ACTIONS: &[Action] = &[
         done: "Instance purged",
     },
     Action {
+        verb: "instance restore",
+        label: "Restore",
+        effect: "Brings back the state from just before its last purge. Its sub-orchestrations are not restored.",
+        is_destructive: false,
+        fields: &[HUB, field("id", "Instance or entity", Target), DRY_RUN],
+        need: need::<api::RestoreInstance>(),
+        call: |hub, form| {
+            let (id, dry_run) = (form.get("id").to_owned(), form.has("dry-run"));
+            Ok(api::restore_instance(hub, &api::InstanceRestoreRequest { id, dry_run, ..Default::default() })
+                .into())
+        },
+        result: "task",
+        done: "",
+    },
+    Action {
+        verb: "instance restore --purged-since",
+        label: "Undo purges",
+        effect: "Brings back every instance that was purged in an interval, except by retention. It overwrites nothing.",
+        is_destructive: false,
+        fields: &[
+            HUB,
+            field("since", "Purged since (a time with its zone, or such as 1h ago)", Argument),
+            field("purged-until", "Until", Text("Now")),
+            field("prefix", "ID prefix", Text("Optional; @ selects deleted entities")),
+            DRY_RUN,
+        ],
+        need: need::<api::RestorePurged>(),
+        call: |hub, form| {
+            let [since, prefix] = ["since", "prefix"].map(|name| form.get(name).to_owned());
+            let (until, dry_run) = (form.optional("purged-until"), form.has("dry-run"));
+            Ok(api::restore_purged(hub, &api::PurgedRestoreRequest { since, until, prefix, dry_run }).into())
+        },
+        result: "task",
+        done: "",
+    },
+    Action {
         verb: "entity signal",
         label: "Signal",
         effect: "Sends a one-way operation to the entity.",
         is_destructive: false,
         fields: &[HUB, ENTITY, field("operation", "Operation", Argument), DATA],
+        need: need::<api::SignalEntity>(),
         call: signal,
         result: "entity",
         done: "Signal sent",
@@ -157,6 +220,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Cancels all scheduled signals, and discards those that the entity sends to itself until it is resumed.",
         is_destructive: true,
         fields: &[HUB, ENTITY],
+        need: need::<api::StopEntity>(),
         call: |hub, form| Ok(api::stop_entity(hub, form.get("id")).into()),
         result: "entity",
         done: "Entity stopped",
@@ -167,6 +231,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Offers a stuck entity to workers again, and lets a stopped one signal itself. Fix the cause first.",
         is_destructive: false,
         fields: &[HUB, ENTITY],
+        need: need::<api::ResumeEntity>(),
         call: |hub, form| Ok(api::resume_entity(hub, form.get("id")).into()),
         result: "entity",
         done: "Entity resumed",
@@ -177,6 +242,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Starts or stops instances. A node runs at most one.",
         is_destructive: false,
         fields: &[SERVICE, field("instances", "Instances", Text("A number, or -1 for every eligible node"))],
+        need: need::<api::ScaleService>(),
         call: |_, form| {
             let scale = api::ServiceScale { instances: Some(form.number("instances")?), labels: None };
             Ok(api::scale_service(form.get("id"), &scale).into())
@@ -190,6 +256,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Stops the process on this node gracefully and starts it again.",
         is_destructive: false,
         fields: &[SERVICE, field("node", "Node", Text(""))],
+        need: need::<api::RestartService>(),
         call: |_, form| {
             let query = api::RestartServiceQuery { node: form.required("node")?.to_owned() };
             Ok(api::restart_service(form.get("id"), &query).into())
@@ -203,6 +270,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Stops all instances. The service can be undeleted.",
         is_destructive: true,
         fields: &[SERVICE],
+        need: need::<api::DeleteService>(),
         call: |_, form| Ok(api::delete_service(form.get("id"), &api::DeleteServiceQuery::default()).into()),
         result: "service",
         done: "Service deleted",
@@ -213,6 +281,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Starts the service again with its current version.",
         is_destructive: false,
         fields: &[SERVICE],
+        need: need::<api::UndeleteService>(),
         call: |_, form| Ok(api::undelete_service(form.get("id")).into()),
         result: "service",
         done: "Service undeleted",
@@ -223,6 +292,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Moves all replicas and hosted services off the node, and places no new ones on it.",
         is_destructive: true,
         fields: &[NODE, field("force", "Skip the safety check. Replicas with no destination stay", Flag)],
+        need: need::<api::DrainNode>(),
         call: |_, form| Ok(drain::request(form, false).into()),
         result: "node",
         done: "Drain started",
@@ -233,6 +303,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Ends the drain, so that the node accepts replicas and hosted services again.",
         is_destructive: false,
         fields: &[NODE],
+        need: need::<api::ResumeNode>(),
         call: |_, form| Ok(api::resume_node(form.get("id")).into()),
         result: "node",
         done: "Node resumed",
@@ -243,6 +314,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Starts no more runs until the schedule is resumed.",
         is_destructive: false,
         fields: &[HUB, SCHEDULE, REASON],
+        need: need::<api::PauseSchedule>(),
         call: |hub, form| Ok(api::pause_schedule(hub, form.get("id"), &reason(form)).into()),
         result: "schedules",
         done: "Schedule paused",
@@ -253,6 +325,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Continues the schedule from the current time.",
         is_destructive: false,
         fields: &[HUB, SCHEDULE],
+        need: need::<api::ResumeSchedule>(),
         call: |hub, form| Ok(api::resume_schedule(hub, form.get("id")).into()),
         result: "schedules",
         done: "Schedule resumed",
@@ -263,6 +336,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Starts one extra run.",
         is_destructive: false,
         fields: &[HUB, SCHEDULE],
+        need: need::<api::TriggerSchedule>(),
         call: |hub, form| Ok(api::trigger_schedule(hub, form.get("id")).into()),
         result: "instance",
         done: "Run started",
@@ -273,6 +347,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Returns the task hub to its previous owner with a new epoch.",
         is_destructive: true,
         fields: &[HUB_TARGET],
+        need: need::<api::AbortLeaseMove>(),
         call: |hub, _| Ok(api::abort_lease_move(hub).into()),
         result: "sites",
         done: "Move aborted",
@@ -283,6 +358,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Lets the task hub return to its preferred site.",
         is_destructive: false,
         fields: &[HUB_TARGET],
+        need: need::<api::ApproveFailback>(),
         call: |hub, _| Ok(api::approve_failback(hub).into()),
         result: "sites",
         done: "Failback approved",
@@ -293,6 +369,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Makes this cluster the standby of a task hub that another cluster backs up to this location.",
         is_destructive: false,
         fields: &[field("name", "Task hub", Argument), field("from", "Location", Text("s3://BUCKET/PREFIX"))],
+        need: need::<api::CreateLink>(),
         call: |_, form| {
             let request = api::CreateLinkRequest { from: form.get("from").to_owned(), archive: None };
             Ok(api::create_link(form.get("name"), &request).into())
@@ -306,6 +383,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Pauses the task hub for a few seconds and moves it to this cluster. Nothing is lost.",
         is_destructive: false,
         fields: &[LINK],
+        need: need::<api::SwitchOver>(),
         call: |_, form| Ok(api::switch_over(form.get("id"), &api::SwitchoverRequest::default()).into()),
         result: "links",
         done: "Switchover started",
@@ -320,6 +398,7 @@ pub(super) const ACTIONS: &[Action] = &[
             field("plan", "Plan", Text("")),
             field("yes", "I attest that the owner is down", Flag),
         ],
+        need: need::<api::FailOver>(),
         call: |_, form| {
             let (plan, attest_owner_down) = (form.get("plan").to_owned(), !form.get("yes").is_empty());
             let request = api::FailoverRequest { plan, attest_owner_down, without_store: false };
@@ -334,6 +413,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Ends the link. The owner keeps the task hub, and the standby discards its copy.",
         is_destructive: true,
         fields: &[LINK],
+        need: need::<api::DeleteLink>(),
         call: |_, form| Ok(api::delete_link(form.get("id"), &api::DeleteLinkQuery::default()).into()),
         result: "links",
         done: "Link deleted",
@@ -348,6 +428,7 @@ pub(super) const ACTIONS: &[Action] = &[
             field("to", "Location", Text("s3://, az://, gs:// or file:// URL")),
             field("allow-unencrypted", "Back up to a bucket even without an encryption key", Flag),
         ],
+        need: need::<api::SetBackup>(),
         call: enable_backup,
         result: "backups",
         done: "Backup enabled",
@@ -358,6 +439,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Waits until every write acknowledged so far is restorable.",
         is_destructive: false,
         fields: &[HUB_TARGET],
+        need: need::<api::CreateBackup>(),
         call: |hub, _| Ok(api::create_backup(hub, &api::CreateBackupQuery::default()).into()),
         result: "task",
         done: "",
@@ -368,6 +450,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Reads a restore point from the archive and checks it. The task hub is not changed.",
         is_destructive: false,
         fields: &[HUB_TARGET, POINT],
+        need: need::<api::VerifyBackup>(),
         call: |hub, form| Ok(api::verify_backup(hub, &source(form)).into()),
         result: "task",
         done: "",
@@ -383,6 +466,7 @@ pub(super) const ACTIONS: &[Action] = &[
             field("as", "Restore as a new hub named", Text("")),
             field("replace", "Replace the live hub instead", Flag),
         ],
+        need: need::<api::PlanRestore>(),
         call: plan_restore,
         result: "task",
         done: "",
@@ -393,6 +477,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Stops a restore that has not created its task hub yet.",
         is_destructive: true,
         fields: &[field("id", "Restore", Target)],
+        need: need::<api::CancelRestore>(),
         call: |_, form| Ok(api::cancel_restore(form.number("id")?).into()),
         result: "restore",
         done: "",
@@ -406,16 +491,38 @@ pub(super) const ACTIONS: &[Action] = &[
             HUB_TARGET,
             field("accept-single-copy", "Thaw even with fewer replicas than the minimum", Flag),
         ],
+        need: need::<api::ThawHub>(),
         call: thaw,
         result: "instances",
         done: "Task hub thawed",
     },
     Action {
-        verb: "approval approve",
+        verb: "recovery decide",
+        label: "Keep what survived",
+        effect: "Resumes the task hub with the survivors' data. Writes that only the lost nodes had stay lost.",
+        is_destructive: true,
+        fields: &[
+            HUB_TARGET,
+            field("decision", "", Input::Word("keep")),
+            field("id", "", Input::Hidden),
+            field("accept-single-copy", "Resume even with fewer replicas than the minimum", Flag),
+        ],
+        need: need::<api::DecideRecovery>(),
+        call: |_, form| {
+            let accept_single_copy = form.has("accept-single-copy");
+            let keep = api::DecideRequest { decision: api::DataLossDecision::Keep, accept_single_copy };
+            Ok(api::decide_recovery(form.number("id")?, &keep).into())
+        },
+        result: "recovery",
+        done: "The surviving data is kept",
+    },
+    Action {
+        verb: approvals::VERB,
         label: "Approve",
         effect: "Lets the requester execute the operation once. You cannot approve your own request.",
         is_destructive: true,
         fields: &[field("id", "Request", Target)],
+        need: need::<api::ApproveRequest>(),
         call: |_, form| Ok(api::approve(form.number("id")?).into()),
         result: "approvals",
         done: "Request approved",
@@ -425,7 +532,8 @@ pub(super) const ACTIONS: &[Action] = &[
         label: "Pause",
         effect: "Stops no further process. A restart that has begun still finishes.",
         is_destructive: false,
-        fields: &[field("id", "Upgrade", Target)],
+        fields: &[UPGRADE, UPGRADED],
+        need: need::<api::ControlUpgrade>(),
         call: |_, form| control_upgrade(api::UpgradeAction::Pause, form),
         result: "upgrades",
         done: "Upgrade paused",
@@ -436,10 +544,12 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Continues the upgrade or its rollback, with a new deadline.",
         is_destructive: false,
         fields: &[
-            field("id", "Upgrade", Target),
+            UPGRADE,
+            UPGRADED,
             field("erase-volatile", "Erase volatile hubs that cannot survive a restart", Flag),
             field("allow-idle", "Accept a service's new version although it has done no work", Flag),
         ],
+        need: need::<api::ControlUpgrade>(),
         call: |_, form| control_upgrade(api::UpgradeAction::Resume, form),
         result: "upgrades",
         done: "Upgrade resumed",
@@ -450,9 +560,11 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Restores the previous version, one upgrade domain at a time.",
         is_destructive: true,
         fields: &[
-            field("id", "Upgrade", Target),
+            UPGRADE,
+            UPGRADED,
             field("erase-volatile", "Erase volatile hubs that cannot survive a restart", Flag),
         ],
+        need: need::<api::ControlUpgrade>(),
         call: |_, form| control_upgrade(api::UpgradeAction::Rollback, form),
         result: "upgrades",
         done: "Rollback started",
@@ -463,6 +575,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Lets the cluster version rise. The upgrade can then no longer be rolled back.",
         is_destructive: true,
         fields: &[],
+        need: need::<api::FinalizeUpgrade>(),
         call: |_, _| Ok(api::finalize_upgrade().into()),
         result: "upgrades",
         done: "Upgrade finalized",
@@ -473,6 +586,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Ends the fault before it expires. Data that a recovery has discarded does not come back.",
         is_destructive: false,
         fields: &[field("id", "Fault", Target)],
+        need: need::<api::StopFault>(),
         call: |_, form| Ok(api::stop_fault(form.number("id")?).into()),
         result: "drills",
         done: "Fault stopped",
@@ -483,6 +597,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Ends the drill without a verdict, stops its faults and removes its scratch hub.",
         is_destructive: false,
         fields: &[field("id", "Drill", Target)],
+        need: need::<api::UpdateDrill>(),
         call: |_, form| {
             let update =
                 api::DrillUpdate { stage: "aborted by an operator".to_owned(), abort: true, report: None };
@@ -496,8 +611,11 @@ pub(super) const ACTIONS: &[Action] = &[
 fn control_upgrade(action: api::UpgradeAction, form: &Params) -> Result<Call> {
     let (upgrade, erase_volatile) = (Some(form.number("id")?), form.has("erase-volatile").then_some(true));
     let allow_idle = form.has("allow-idle").then_some(true);
-    Ok(api::control_upgrade(&api::UpgradeActionRequest { action, upgrade, erase_volatile, allow_idle })
-        .into())
+    let request = api::UpgradeActionRequest { action, upgrade, erase_volatile, allow_idle };
+    Ok(match form.optional("service") {
+        Some(service) => api::control_service_upgrade(&service, &request).into(),
+        None => api::control_upgrade(&request).into(),
+    })
 }
 
 fn json(form: &Params, name: &str) -> Result<Option<Box<RawValue>>> {
@@ -551,6 +669,7 @@ pub(super) const RESET: &Action = &Action {
         REASON,
         field("allow-event-loss", "Reset even if events of sub-orchestrations may be lost", Flag),
     ],
+    need: need::<api::RewindInstance>(),
     call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
     result: "instance",
     done: "",

@@ -10,10 +10,15 @@ use serde::Deserialize;
 
 use crate::client::{Call, Result, decode, invalid, not_found};
 use crate::context::Context;
+use crate::pages::approvals;
 use crate::params::Params;
+use crate::permissions::need;
 use crate::routes::Reply;
 use crate::shell::CommandLine;
 use crate::view::{self, Page, Tone};
+
+/// The fields that hold a time.
+const TIMES: [&str; 3] = ["at", "since", "purged-until"];
 
 struct Action {
     /// The CLI verb, which also identifies the action in URLs.
@@ -22,6 +27,7 @@ struct Action {
     effect: &'static str,
     is_destructive: bool,
     fields: &'static [Field],
+    need: api::Need,
     call: fn(hub: &str, form: &Params) -> Result<Call>,
     /// The page that shows the result.
     result: &'static str,
@@ -44,6 +50,8 @@ enum Input {
     Target,
     /// A positional argument that the user enters.
     Argument,
+    /// A positional argument that is part of the action.
+    Word(&'static str),
     /// An option, with its placeholder.
     Text(&'static str),
     Json,
@@ -73,21 +81,32 @@ fn requested(ctx: &Context<'_>) -> Result<&'static Action> {
     if verb == rewind::VERB && ctx.params.has("to") { Ok(catalog::RESET) } else { find(verb) }
 }
 
+/// Whether the user's roles allow the action.
+pub(crate) fn is_allowed(ctx: &Context<'_>, verb: &str) -> bool {
+    find(verb).is_ok_and(|action| ctx.may(action.need))
+}
+
 /// A link to the preview of a reset.
 pub(crate) fn reset_link(ctx: &Context<'_>, instance: &api::Instance, event: u64) -> Markup {
     let to = event.to_string();
     let params: [(&str, &str); 4] =
         [("verb", rewind::VERB), ("id", &instance.id), ("to", &to), ("execution", &instance.execution)];
-    html! { a href=(ctx.url("action", &params)) { "Reset to this step…" } }
+    html! { @if is_allowed(ctx, rewind::VERB) { a href=(ctx.url("action", &params)) { "Reset to this step…" } } }
 }
 
-/// A link to the form of an action on the object `id`.
+/// A link to the form of an action on the object `id`, if the user may submit it.
 pub(crate) fn button(ctx: &Context<'_>, verb: &str, id: &str) -> Markup {
+    button_with(ctx, verb, "", &[("id", id)])
+}
+
+/// Like [`button`], with any fields filled in. An empty `label` stands for the action's own.
+pub(crate) fn button_with(ctx: &Context<'_>, verb: &str, label: &str, fields: &[(&str, &str)]) -> Markup {
+    let form = Params::default().with(&[("hub", &ctx.hub), ("verb", verb)]).with(fields);
+    // The upgrade actions have a second route, for the deployer of a service.
+    let of_service = form.has("service").then_some(need::<api::ControlServiceUpgrade>());
     html! {
-        @if let Ok(action) = find(verb) {
-            a.button.risky[action.is_destructive] href=(ctx.url("action", &[("verb", verb), ("id", id)])) {
-                (action.label)
-            }
+        @if let Some(action) = find(verb).ok().filter(|it| ctx.may(of_service.unwrap_or(it.need))) {
+            a.button.risky[action.is_destructive] href=(form.url("action")) { (view::format::or(label, action.label)) }
         }
     }
 }
@@ -108,6 +127,7 @@ pub(crate) fn confirmation(ctx: &Context<'_>) -> Markup {
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let preview = match ctx.params.get("verb") {
         rewind::VERB => rewind::preview(ctx).await?,
+        approvals::VERB => approvals::preview(ctx).await?,
         drain::VERB => drain::preview(ctx).await,
         _ => Markup::default(),
     };
@@ -126,7 +146,9 @@ pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
     let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };
-    Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done)])))
+    Ok(Reply::Redirect(
+        ctx.url(action.result, &[("id", id), ("done", done), ("dry-run", ctx.params.get("dry-run"))]),
+    ))
 }
 
 pub(crate) fn effect(verb: &str) -> Result<&'static str> {
@@ -139,28 +161,42 @@ pub(crate) async fn apply(ctx: &Context<'_>, verb: &str, form: &Params) -> Resul
     Ok(execute(ctx, action, form).await?.changed != Some(false))
 }
 
+/// Trims what the user has typed or pasted, and converts times that were copied from a page.
+fn normalize(action: &Action, form: &Params) -> Params {
+    let typed = action.fields.iter().filter(|it| matches!(it.input, Input::Argument | Input::Text(_)));
+    typed.fold(form.clone(), |form, &Field { name, .. }| {
+        let text = form.typed(name).unwrap_or_default();
+        let time = TIMES.contains(&name).then(|| view::zone::parse_shown(&text)).flatten();
+        form.with(&[(name, &time.unwrap_or(text))])
+    })
+}
+
 async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<Outcome> {
     for field in action.fields.iter().filter(|it| matches!(it.input, Input::Target | Input::Argument)) {
         form.required(field.name)?;
     }
     // The pages show times in the browser's zone.
-    let (at, zone) = (form.get("at"), view::zone::name());
-    if zone != "UTC" && ctx.api.host.lacks_zone(at) {
+    let (form, zone) = (normalize(action, form), view::zone::name());
+    if let Some(at) =
+        TIMES.map(|name| form.get(name)).into_iter().find(|at| zone != "UTC" && ctx.api.host.lacks_zone(at))
+    {
         return Err(invalid(format!("{at:?} has no time zone; write \"{at} {zone}\" or \"{at} UTC\"")));
     }
-    let call = (action.call)(&ctx.hub, form)?.header("idempotency-key", form.optional("key"));
+    let call = (action.call)(&ctx.hub, &form)?.header("idempotency-key", form.optional("key"));
     Ok(decode(&ctx.api.send(call).await?).unwrap_or_default())
 }
 
 /// The command line that does the same as the form.
 pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
     let action = requested(ctx)?;
+    let form = normalize(action, &ctx.params);
     let line = action.fields.iter().fold(CommandLine::new(action.verb), |line, field| {
-        let value = ctx.params.get(field.name);
+        let value = form.get(field.name);
         match field.input {
             Input::Target | Input::Argument => {
                 line.argument(view::format::or(value, &field.name.to_uppercase()))
             }
+            Input::Word(word) => line.argument(word),
             Input::Hidden => line,
             Input::Fixed | Input::Hub | Input::Text(_) | Input::Json => line.option(field.name, value),
             Input::Lines => value.lines().fold(line, |line, value| line.option(field.name, value)),
@@ -196,6 +232,8 @@ fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>, preview: &Markup) -> R
 
 fn input(&Field { name, label, input }: &Field, value: &str) -> Markup {
     match input {
+        Input::Word(_) => Markup::default(),
+        Input::Fixed if value.is_empty() => Markup::default(),
         Input::Hidden => html! { input type="hidden" name=(name) value=(value); },
         Input::Fixed | Input::Hub | Input::Target => {
             html! { label { (label) input name=(name) value=(value) readonly; } }

@@ -1,28 +1,57 @@
-//! The audit log and two-person approvals.
+//! The audit log.
 
-use api::AuditQuery;
+use api::{AuditEvent, AuditEventList, AuditQuery};
 use maud::html;
 
-use crate::actions;
+use super::spreadsheet;
 use crate::client::Result;
 use crate::context::Context;
-use crate::view::format::{clip, exact, label, relative};
+use crate::view::format::{clip, exact, label};
 use crate::view::{self, Page, Tone};
 
 const PAGE_SIZE: u16 = 50;
+/// The API has no filter, so a search reads the log backwards in pages of this size.
+const SCAN_SIZE: u16 = 1_000;
+const SEARCH_MS_MAX: i64 = 3_000;
+
+/// Whether the event contains the page's filter, in any letter case.
+pub(super) fn matches(ctx: &Context<'_>, it: &AuditEvent) -> bool {
+    let text = ctx.params.get("contains").trim().to_lowercase();
+    let fields = [&it.by, &it.verb, it.on_name.as_ref().unwrap_or(&it.on), &it.detail, &it.outcome];
+    fields.iter().any(|field| field.to_lowercase().contains(&text))
+}
+
+/// A page of matches, newest first, and the number at which the next page begins.
+async fn search(ctx: &Context<'_>) -> Result<(AuditEventList, u64)> {
+    let read = |after, limit: u16| {
+        ctx.read(api::list_audit_events(&AuditQuery { after, limit: Some(limit.into()) }))
+    };
+    let mut newest = match ctx.params.number::<u64>("cursor") {
+        Ok(number) => number,
+        Err(_) => read(None, 1).await?.last.number,
+    };
+    let size = if ctx.params.has("contains") { SCAN_SIZE } else { PAGE_SIZE };
+    let mut found = AuditEventList::default();
+    loop {
+        let after = newest.saturating_sub(size.into());
+        let page = read(Some(after), size).await?;
+        found.as_of = found.as_of.or(page.as_of);
+        found
+            .events
+            .extend(page.events.into_iter().rev().filter(|it| it.number <= newest && matches(ctx, it)));
+        found.events.truncate(PAGE_SIZE.into());
+        let last = found.events.get(usize::from(PAGE_SIZE) - 1);
+        newest = last.map_or(after, |it| it.number.saturating_sub(1));
+        if last.is_some() || newest == 0 || ctx.elapsed_ms() > SEARCH_MS_MAX {
+            return Ok((found, newest));
+        }
+    }
+}
 
 pub(crate) async fn log(ctx: &Context<'_>) -> Result<Page> {
-    let newest = match ctx.params.number::<u64>("cursor") {
-        Ok(number) => number,
-        Err(_) => {
-            ctx.read(api::list_audit_events(&AuditQuery { after: None, limit: Some(1) })).await?.last.number
-        }
-    };
-    let after = newest.saturating_sub(PAGE_SIZE.into());
-    let query = AuditQuery { after: Some(after), limit: Some(PAGE_SIZE.into()) };
-    let list = ctx.read(api::list_audit_events(&query)).await?;
+    let (list, next) = search(ctx).await?;
     let rows = html! {
-        @for it in list.events.iter().rev().filter(|it| it.number <= newest) {
+        @for it in &list.events {
             @let tone = match it.outcome.as_str() {
                 "done" => Tone::Good,
                 "refused" => Tone::Bad,
@@ -30,57 +59,28 @@ pub(crate) async fn log(ctx: &Context<'_>) -> Result<Page> {
                 _ => Tone::Neutral,
             };
             tr {
-                td.nowrap { (it.number) } td.nowrap { (exact(&it.at)) } td.nowrap { (it.by) }
-                td.nowrap { code { (it.verb) } } td { (it.on_name.as_ref().unwrap_or(&it.on)) }
-                td.muted { (clip(&it.detail, 1_000)) } td { (view::badge(tone, &label(&it.outcome))) }
+                td.nowrap data-label="#" { (it.number) } td.nowrap data-label="Time" { (exact(&it.at)) } td data-label="Actor" { (it.by) }
+                td.nowrap data-label="Operation" { code { (it.verb) } } td data-label="Target" { (it.on_name.as_ref().unwrap_or(&it.on)) }
+                td.muted { (clip(&it.detail, 1_000)) } td data-label="Outcome" { (view::badge(tone, &label(&it.outcome))) }
             }
         }
     };
     let body = html! {
         (view::staleness(list.as_of.as_ref()))
+        (view::search(ctx, "audit", "contains", "Actor, operation, target, details or outcome"))
         section.card {
             @if list.events.is_empty() {
                 (view::empty(
-                    "No audit events",
+                    if next > 0 { "No matches so far" } else { "No audit events found" },
                     "Changes to hubs, nodes, leases and credentials are recorded here.",
                 ))
             } @else {
                 (view::table(&["#", "Time", "Actor", "Operation", "Target", "Details", "Outcome"], &rows))
             }
-            (view::pager(ctx, "audit", (after > 0).then(|| after.to_string()).as_deref()))
+            (view::pager(ctx, "audit", (next > 0).then(|| next.to_string()).as_deref()))
         }
         (view::command("outlast audit verify"))
     };
-    Ok(Page::live("Audit log", body))
-}
-
-pub(crate) async fn approvals(ctx: &Context<'_>) -> Result<Page> {
-    let list = ctx.api.call(api::list_approvals()).await?;
-    let rows = html! {
-        @for it in &list.approvals {
-            tr {
-                td { (it.number) } td { (it.by) } td { code { (it.verb) } } td { (it.on) } td { (it.detail) }
-                td { (relative(&it.expires_at, ctx.now)) }
-                td {
-                    @if it.approved_by.is_empty() {
-                        (actions::button(ctx, "approval approve", &it.number.to_string()))
-                    } @else { (view::badge(Tone::Good, &format!("Approved by {}", it.approved_by))) }
-                }
-            }
-        }
-    };
-    let body = html! {
-        section.card {
-            @if list.approvals.is_empty() {
-                (view::empty("Nothing awaits approval",
-                    "With `two_person_approval = true` in the cluster specification, irreversible operations wait here."))
-            } @else {
-                (view::table(
-                    &["#", "Requester", "Operation", "Target", "Details", "Expires", "Approval"],
-                    &rows,
-                ))
-            }
-        }
-    };
-    Ok(Page::live("Approvals", body))
+    let page = if ctx.params.has("contains") { Page::fixed } else { Page::live };
+    Ok(Page { buttons: spreadsheet::button(ctx, "audit"), ..page("Audit log", body) })
 }

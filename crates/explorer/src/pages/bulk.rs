@@ -58,13 +58,14 @@ fn scope(action: BulkAction) -> &'static str {
 pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
     let (request, params) = (request(ctx, true)?, ctx.params.with(&[("cursor", "")]));
     let (mut query, cause) = (filters::query(&params), failures::selected(ctx).await);
-    let (mut targets, mut bytes) = (Vec::new(), 0);
+    let (mut targets, mut bytes, mut scan) = (Vec::new(), 0, None);
     let (cutoff, is_partial) = loop {
         let mut part = ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await?;
         for target in std::mem::take(&mut part.instances) {
             bytes += url("", &[(TARGET, &encode(&target))]).len();
             targets.extend((bytes <= TARGETS_BYTES_MAX).then_some(target));
         }
+        api::Scan::add(&mut scan, part.scan);
         let is_full = bytes > TARGETS_BYTES_MAX;
         if is_full || part.next.is_none() || ctx.elapsed_ms() > PREVIEW_MS_MAX {
             break (part.created_before, is_full || part.next.is_some());
@@ -87,6 +88,7 @@ pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
                 (view::notice(Tone::Warning, "More instances may match", "Repeat the action for the rest, or run the command below."))
             }
             (cause)
+            (filters::unevaluated(scan.as_ref()))
             @if !filters::is_narrowed(&ctx.params) && !ctx.params.has("status") {
                 (view::notice(Tone::Warning, "No filter is set", "The action applies to the whole task hub."))
             }

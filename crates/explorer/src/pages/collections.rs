@@ -1,12 +1,13 @@
 //! The dictionaries, queues and active processes of a task hub.
 
 use maud::{Markup, html};
+use serde_json::value::RawValue;
 
 use crate::client::Result;
 use crate::context::Context;
 use crate::shell::CommandLine;
 use crate::view::format::{bytes, number, relative};
-use crate::view::{self, Page};
+use crate::view::{self, Page, value};
 
 const TITLE: &str = "Dictionaries and queues";
 const VALUE_CHARACTERS_MAX: usize = 200;
@@ -101,45 +102,61 @@ async fn active_processes(ctx: &Context<'_>) -> Result<Markup> {
     Ok(view::table(&["Partition", "Process", "Fencing token", "Active since"], &rows))
 }
 
-pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
-    let (name, prefix) = (ctx.params.required("name")?, ctx.params.get("prefix"));
-    let (partition, is_queue) = (ctx.params.number::<u32>("partition")?, shows_queues(ctx));
+async fn items(ctx: &Context<'_>) -> Result<api::CollectionItemList> {
+    let name = ctx.params.required("name")?;
     let query = api::CollectionItemQuery {
-        partition: Some(partition),
+        partition: Some(ctx.params.number("partition")?),
         prefix: ctx.params.optional("prefix"),
         cursor: ctx.params.optional("cursor"),
         ..Default::default()
     };
-    let (request, columns) = if is_queue {
-        (api::list_queue_items(&ctx.hub, name, &query), vec!["Value", "Version", "Enqueued"])
-    } else {
-        (api::list_dictionary_entries(&ctx.hub, name, &query), vec!["Key", "Value", "Version", "Modified"])
-    };
-    let list = ctx.read(request).await?;
+    let list = if shows_queues(ctx) { api::list_queue_items } else { api::list_dictionary_entries };
+    ctx.read(list(&ctx.hub, name, &query)).await
+}
+
+/// Identifies a value on its page.
+fn item_id(item: &api::CollectionItem) -> String {
+    format!("{} {}", item.version, item.key.as_deref().unwrap_or_default())
+}
+
+/// The value that a download link names.
+pub(super) async fn whole_value(ctx: &Context<'_>) -> Result<Option<Box<RawValue>>> {
+    Ok(items(ctx)
+        .await?
+        .items
+        .into_iter()
+        .find(|it| item_id(it) == ctx.params.get("item"))
+        .map(|it| it.value))
+}
+
+pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
+    let (name, prefix) = (ctx.params.required("name")?, ctx.params.get("prefix"));
+    let (partition, is_queue) = (ctx.params.number::<u32>("partition")?, shows_queues(ctx));
+    let columns: &[&str] =
+        if is_queue { &["Value", "Version", "Enqueued"] } else { &["Key", "Value", "Version", "Modified"] };
+    let list = items(ctx).await?;
     let rows = html! {
         @for it in &list.items {
+            @let start = html! { code { (value::readable(it.value.get(), VALUE_CHARACTERS_MAX)) } };
             tr {
                 @if let Some(key) = &it.key { td { (key) } }
-                td { code { (view::value::readable(it.value.get(), VALUE_CHARACTERS_MAX)) } }
-                td { (it.version) }
-                td { (relative(&it.modified_at, ctx.now)) }
+                td {
+                    @if it.value.get().len() <= VALUE_CHARACTERS_MAX { (start) } @else {
+                        @let download = ctx.url_with("download", &[("id", name), ("part", "item"), ("item", &item_id(it))]);
+                        details { summary { (start) } (value::json(Some(&it.value), &download)) }
+                    }
+                }
+                td data-label="Version" { (it.version) }
+                td data-label=(if is_queue { "Enqueued" } else { "Modified" }) { (relative(&it.modified_at, ctx.now)) }
             }
         }
     };
     let body = html! {
-        @if !is_queue {
-            form.card action="./collection" {
-                (view::hidden(&ctx.params.with(&[("prefix", ""), ("cursor", "")])))
-                div.fields {
-                    label { "Key prefix" input name="prefix" value=(prefix); }
-                    button.button.accent { "Search" }
-                }
-            }
-        }
+        @if !is_queue { (view::search(ctx, "collection", "prefix", "Key prefix")) }
         (view::staleness(list.as_of.as_ref()))
         section.card {
             @if list.items.is_empty() { (view::empty("Nothing found", "Each partition has its own entries and items.")) }
-            @else { (view::table(&columns, &rows)) }
+            @else { (view::table(columns, &rows)) }
             (view::pager(ctx, "collection", list.next.as_deref()))
         }
         (list_command(ctx).argument(name).option("partition", &partition.to_string()).option("prefix", prefix))

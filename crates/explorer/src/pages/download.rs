@@ -23,6 +23,7 @@ pub(crate) async fn file(ctx: &Context<'_>) -> Result<Reply> {
         "failure" if ctx.params.has("event") => ("failure", encode(event(ctx, id).await?.failure)),
         "failure" => ("failure", encode(instance.await?.failure)),
         "value" => ("value", event(ctx, id).await?.value),
+        "item" => ("value", super::collections::whole_value(ctx).await?),
         "state" => ("state", ctx.read(api::show_entity(&ctx.hub, id)).await?.state),
         other => return Err(invalid(format!("there is no part {other:?}"))),
     };

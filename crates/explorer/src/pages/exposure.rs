@@ -3,9 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use api::{
-    BackupStatus, ClusterNode, ClusterNodeState, ClusterPlan, DomainImpact, DomainLoss, Hub, HubOwnership,
-};
+use api::{BackupStatus, ClusterPlan, DomainImpact, DomainLoss, HubOutcome};
 use maud::{Markup, html};
 
 use super::backups;
@@ -15,11 +13,12 @@ use crate::view::{self, Tone};
 
 const DOMAINS_PER_ROW: usize = 12;
 const ROWS_PER_LEVEL: usize = 6;
+const REASONS_MAX: usize = 5;
+/// More than fit into the clipped text.
+const DESTROYED_MAX: usize = 20;
 
 pub(super) struct Exposure<'a> {
     pub(super) plan: &'a ClusterPlan,
-    pub(super) nodes: &'a [ClusterNode],
-    pub(super) hubs: &'a [Hub],
     pub(super) backup: Option<&'a BackupStatus>,
 }
 
@@ -27,67 +26,52 @@ pub(super) struct Exposure<'a> {
 pub(super) struct Effect {
     pub(super) tone: Tone,
     pub(super) service: String,
+    pub(super) reasons: Vec<String>,
     pub(super) data: String,
+}
+
+/// The hubs that do not keep running, by outcome, the worst first.
+fn outcomes(impact: &DomainImpact) -> String {
+    let mut hubs: BTreeMap<HubOutcome, Vec<&str>> = BTreeMap::new();
+    impact.hubs.iter().for_each(|it| hubs.entry(it.outcome).or_default().push(&it.hub));
+    let parts =
+        hubs.iter().rev().map(|(outcome, hubs)| format!("{}: {}", label(&outcome.words()), hubs.join(", ")));
+    parts.collect::<Vec<_>>().join(". ")
 }
 
 impl Exposure<'_> {
     pub(super) fn effect(&self, loss: &DomainLoss) -> Effect {
         let Some(impact) = &loss.impact else {
-            return Effect { tone: Tone::Unknown, service: "Unknown".to_owned(), data: String::new() };
+            return Effect {
+                tone: Tone::Unknown,
+                service: "Unknown".to_owned(),
+                reasons: Vec::new(),
+                data: String::new(),
+            };
         };
-        let stopped = self.plan.hubs.iter().filter(|hub| hub.losses == 0);
-        let stopped: Vec<&str> = stopped.filter_map(|it| it.hub.as_deref()).collect();
-        let ownerless: Vec<&str> = self
-            .hubs
-            .iter()
-            .filter(|hub| self.loses_owner(hub, impact))
-            .map(|hub| hub.name.as_str())
-            .collect();
         let has_stopped = self.plan.hubs.iter().any(|it| it.hub.is_none() && it.losses == 0);
-        let (tone, service) = if has_stopped {
-            (Tone::Bad, "Already without quorum".to_owned())
-        } else if impact.stops_cluster {
-            (Tone::Bad, "The whole cluster stops".to_owned())
-        } else if !impact.stopped_hubs.is_empty() {
-            (Tone::Bad, format!("Stops {}", impact.stopped_hubs.join(", ")))
-        } else if !stopped.is_empty() {
-            (Tone::Bad, format!("Already without quorum: {}", stopped.join(", ")))
-        } else if self.is_uncertain() {
-            (Tone::Unknown, "Unknown".to_owned())
-        } else if !ownerless.is_empty() {
-            (Tone::Warning, format!("Pauses {} until failover", ownerless.join(", ")))
-        } else {
-            (Tone::Good, "Keeps running".to_owned())
+        let worst = impact.hubs.iter().map(|it| it.outcome).max().unwrap_or(HubOutcome::KeepsRunning);
+        let (tone, service) = match worst {
+            _ if has_stopped => (Tone::Bad, "Already without quorum".to_owned()),
+            _ if impact.stops_cluster => (Tone::Bad, "The whole cluster stops".to_owned()),
+            HubOutcome::AlreadyStopped | HubOutcome::Stops => (Tone::Bad, outcomes(impact)),
+            HubOutcome::Unknown => (Tone::Unknown, outcomes(impact)),
+            HubOutcome::Pauses => (Tone::Warning, outcomes(impact)),
+            HubOutcome::NoWorkers => (Tone::Neutral, outcomes(impact)),
+            HubOutcome::KeepsRunning => (Tone::Good, "Keeps running".to_owned()),
         };
+        let reasons = impact.hubs.iter().filter(|it| it.outcome != HubOutcome::NoWorkers).take(REASONS_MAX);
+        let reasons = reasons.map(|it| format!("{}: {}", it.hub, it.reason)).collect();
         let data = if !impact.destroyed_hubs.is_empty() {
             self.destruction(&impact.destroyed_hubs)
-        } else if tone == Tone::Bad {
+        } else if impact.stops_cluster || !impact.stopped_hubs.is_empty() {
             "The latest writes may be lost".to_owned()
         } else if tone == Tone::Unknown {
             "The effect on data is unknown".to_owned()
         } else {
             "Nothing is lost".to_owned()
         };
-        Effect { tone, service: clip(&service, 120), data }
-    }
-
-    /// Whether a fact is missing that could make a loss worse than the plan says.
-    fn is_uncertain(&self) -> bool {
-        let lacks_owners = self.hubs.iter().any(|hub| hub.owner.is_none())
-            || (self.hubs.is_empty() && self.plan.hubs.iter().any(|it| it.hub.is_some()));
-        lacks_owners || self.nodes.is_empty() || self.plan.hubs.iter().any(|hub| hub.uncertain)
-    }
-
-    fn loses_owner(&self, hub: &Hub, impact: &DomainImpact) -> bool {
-        let Some(owner) = hub.owner.as_ref().filter(|it| it.ownership == HubOwnership::OneSite) else {
-            return false;
-        };
-        let is_up = |node: &&ClusterNode| {
-            node.unresponsive_since.is_none() && node.state != ClusterNodeState::Removed
-        };
-        let mut site =
-            self.nodes.iter().filter(is_up).filter(|it| it.site.as_ref() == Some(&owner.site)).peekable();
-        site.peek().is_some() && site.all(|node| impact.nodes.contains(&node.id))
+        Effect { tone, service: clip(&service, 120), reasons, data }
     }
 
     fn destruction(&self, hubs: &[String]) -> String {
@@ -100,7 +84,7 @@ impl Exposure<'_> {
                 format!("{hub} loses whole partitions, and its backup state is unknown")
             }
         };
-        clip(&hubs.iter().map(describe).collect::<Vec<_>>().join("; "), 400)
+        clip(&hubs.iter().take(DESTROYED_MAX).map(describe).collect::<Vec<_>>().join("; "), 400)
     }
 
     /// A table that groups the domains of each level by effect, worst first.
@@ -126,7 +110,10 @@ impl Exposure<'_> {
                             }
                             @if domains.len() > DOMAINS_PER_ROW { "+" (domains.len() - DOMAINS_PER_ROW) }
                         }
-                        td { (view::badge(effect.tone, &effect.service)) }
+                        td {
+                            (view::badge(effect.tone, &effect.service))
+                            @for reason in &effect.reasons { p.muted { (view::prose(reason)) } }
+                        }
                         td data-label="If it never returns" { (effect.data) }
                     }
                 }

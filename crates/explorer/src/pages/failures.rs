@@ -3,7 +3,7 @@
 use api::{BulkAction, Cause, CauseList, InstanceQuery};
 use maud::{Markup, html};
 
-use super::filters;
+use super::{filters, selection, spreadsheet};
 use crate::client::Result;
 use crate::context::Context;
 use crate::view::format::{clip, label, number, or, plural, relative};
@@ -29,6 +29,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let body = html! {
         div.banners {
             (view::staleness(list.as_of.as_ref()))
+            (filters::unevaluated(list.scan.as_ref()))
             @if list.next.is_some() || ctx.params.has("cursor") {
                 (view::notice(Tone::Warning, "These counts cover part of the task hub",
                     "A repair counts its whole group before it starts."))
@@ -52,7 +53,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
         (filters::command("list", &ctx.params).flag("by-cause", true))
     };
-    Ok(Page::live("Failures", body))
+    Ok(Page { buttons: spreadsheet::button(ctx, "failures"), ..Page::live("Failures", body) })
 }
 
 fn error(cause: &Cause) -> Markup {
@@ -89,12 +90,14 @@ fn group(ctx: &Context<'_>, it: &Cause) -> Markup {
                 }
             }
             div.buttons {
-                @if repairable > 0 {
+                @if repairable > 0 && selection::is_allowed(ctx, it.repair) {
                     a.button.accent href=(url("bulk", it.repair.as_str())) {
                         (label(it.repair.as_str())) " " (number(repairable)) "…"
                     }
                 }
-                a.button.risky href=(url("bulk", discard.as_str())) { (label(discard.as_str())) "…" }
+                @if selection::is_allowed(ctx, discard) {
+                    a.button.risky href=(url("bulk", discard.as_str())) { (label(discard.as_str())) "…" }
+                }
             }
         }
     }

@@ -4,17 +4,18 @@ use api::InstanceQuery;
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::params::Params;
+use crate::params::{Params, trim};
 use crate::shell::CommandLine;
 use crate::view::{self, zone};
 
 /// Parameter names and labels.
-const TEXTS: [(&str, &str); 5] = [
+const TEXTS: [(&str, &str); 6] = [
     ("id_contains", "ID contains"),
     ("name", "Name"),
     ("version", "Version"),
     ("tag", "Tag (name=value)"),
     ("custom_status", "Custom status contains"),
+    ("where", "Where (such as input.eur > 500)"),
 ];
 const TIMES: [(&str, &str); 4] = [
     ("created_from", "Created from"),
@@ -36,12 +37,13 @@ pub(super) fn query(params: &Params) -> InstanceQuery {
     InstanceQuery {
         status: params.optional("status"),
         prefix: params.optional("prefix"),
-        id_contains: params.optional("id_contains"),
-        name: params.optional("name"),
-        version: params.optional("version"),
-        tag: params.all("tag"),
+        id_contains: params.typed("id_contains"),
+        name: params.typed("name"),
+        version: params.typed("version"),
+        tag: params.all("tag").iter().map(|it| trim(it)).collect(),
+        expression: params.optional("where"),
         roots: params.has("roots").then_some(true),
-        custom_status: params.optional("custom_status"),
+        custom_status: params.typed("custom_status"),
         created_from: time(params, "created_from"),
         created_before: time(params, "created_before"),
         updated_from: time(params, "updated_from"),
@@ -64,7 +66,7 @@ pub(super) fn command(verb: &str, params: &Params) -> CommandLine {
     let mut line = CommandLine::new(&format!("instance {verb}"));
     for name in ["hub", "status", "cause", "prefix"].into_iter().chain(TEXTS.map(|it| it.0)) {
         for value in params.all(name) {
-            line = line.option(&name.replace('_', "-"), &value);
+            line = line.option(&name.replace('_', "-"), &if name == "prefix" { value } else { trim(&value) });
         }
     }
     for (name, _) in TIMES {
@@ -101,6 +103,15 @@ pub(super) fn form(ctx: &Context<'_>, page: &str) -> Markup {
                 }
                 p.muted { "Times are in " (view::format::clip(&zone, 40)) "." }
             }
+        }
+    }
+}
+
+/// Says for how many an expression had no result.
+pub(super) fn unevaluated(scan: Option<&api::Scan>) -> Markup {
+    html! {
+        @if let Some(warning) = scan.and_then(api::Scan::warning) {
+            (view::notice(view::Tone::Warning, "Some were left out", &view::format::sentence(&warning)))
         }
     }
 }

@@ -116,7 +116,7 @@ async fn progress(ctx: &Context<'_>, epoch: u64) -> Result<Page> {
     }
     let moving =
         lease.moving.ok_or_else(|| not_found(format!("the lease has not moved since epoch {epoch}")))?;
-    let topology = Topology::read(ctx, std::slice::from_ref(&ctx.hub)).await;
+    let topology = Topology::of_hub(ctx).await;
     let body = html! {
         section.card.stack.narrow {
             h2 { "Moving to " (sites::party(&moving.to, &moving.app)) " with epoch " (moving.epoch) }

@@ -85,6 +85,7 @@ fn row(ctx: &Context<'_>, id: &str, event: &HistoryEvent) -> Markup {
                 @if let Some(other) = event.instance.as_ref().filter(|it| *it != id) {
                     (view::instance_link(ctx, other))
                 }
+                @if let Some(caller) = &event.caller { "by " strong { (clip(caller, 80)) } }
                 @if let Some(site) = &event.site { " at " (site) }
             }
             td {

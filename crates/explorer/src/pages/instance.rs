@@ -1,15 +1,21 @@
 //! One instance: why it waits, its timeline or history, and its values.
 
+use std::collections::BTreeMap;
+
 use api::{BulkAction, Instance, WaitingFor, WaitingKind};
 use maud::{Markup, html};
 
-use super::{history, instances, topology};
+use super::history::{self, HistoryReader};
+use super::{activities, instances, topology};
 use crate::client::Result;
 use crate::context::Context;
 use crate::shell::CommandLine;
-use crate::view::format::{clip, exact, number, relative};
+use crate::view::format::{clip, deadline, exact, number, relative};
 use crate::view::{self, Page, Tone, fact, value};
 use crate::{actions, timeline};
+
+/// A larger history is not read on each refresh just to find its timers.
+const TIMER_SEARCH_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let id = ctx.params.required("id")?;
@@ -20,6 +26,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     } else {
         timeline::render(ctx, &instance).await
     };
+    let timer = next_timer(ctx, &instance).await;
     let download = |part: &str| ctx.url("download", &[("id", id), ("part", part)]);
     let body = html! {
         div.banners {
@@ -29,6 +36,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                     strong {
                         (view::prose(&waiting(it))) " " (view::code(it.code.as_deref().unwrap_or_default()))
                     }
+                    @if let Some(due) = &timer {
+                        p { "The next timer is due at " (deadline(due, ctx.now)) ". The code may also be waiting for an event." }
+                    }
                 }
             }
             @if let Some(failure) = &instance.failure {
@@ -36,6 +46,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             }
         }
         section.card { (facts(ctx, &instance)) }
+        @if let Some(open) = instance.activities.as_ref().filter(|it| !it.items.is_empty()) {
+            (activities::card(ctx, id, open))
+        }
         section.card {
             nav.tabs aria-label="View" {
                 (view::tab(&ctx.url("instance", &[("id", id)]), !shows_history, &"Timeline"))
@@ -65,7 +78,36 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             }
         }
     };
-    Ok(Page { badge: view::status(instance.status), buttons, ..Page::live(id, body) })
+    Ok(Page { badge: badge(&instance), buttons, ..Page::live(id, body) })
+}
+
+/// The status, unless the instance cannot make progress.
+pub(crate) fn badge(instance: &Instance) -> Markup {
+    match instance.waiting_for.as_ref().map(|it| it.kind) {
+        Some(WaitingKind::Held) => view::badge(Tone::Warning, "Held"),
+        Some(WaitingKind::Stuck) => view::badge(Tone::Bad, "Stuck"),
+        Some(_) | None => view::status(instance.status),
+    }
+}
+
+/// The due time of the earliest timer that has not fired.
+async fn next_timer(ctx: &Context<'_>, instance: &Instance) -> Option<String> {
+    if instance.waiting_for.as_ref()?.kind != WaitingKind::Tasks
+        || instance.history_bytes? > TIMER_SEARCH_BYTES_MAX
+    {
+        return None;
+    }
+    let (mut reader, mut open) = (HistoryReader::new(ctx, &instance.id), BTreeMap::new());
+    while !reader.is_done() {
+        for event in reader.next_page().await.ok()? {
+            match event.kind.as_str() {
+                "TimerCreated" => open.insert(event.task, event.fire_at),
+                "TimerFired" => open.remove(&event.task),
+                _ => None,
+            };
+        }
+    }
+    open.into_values().flatten().min_by_key(|at| view::format::parse_time(at))
 }
 
 pub(super) fn allows(instance: &Instance, action: BulkAction) -> bool {

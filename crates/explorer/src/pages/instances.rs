@@ -1,9 +1,9 @@
 //! Instance search.
 
-use api::{BulkAction, Hub, Instance, InstanceList, InstanceSort, Status};
+use api::{Hub, Instance, InstanceList, InstanceSort, Status};
 use maud::{Markup, html};
 
-use super::{failures, filters, overview, selection};
+use super::{failures, filters, overview, selection, spreadsheet};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -21,9 +21,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         div.banners {
             @if let Some(hub) = hub.as_ref().ok().filter(|hub| !hub.freezes.is_empty()) {
                 (view::notice(Tone::Warning, &format!("This task hub is frozen ({})", hub.freezes.join(", ")),
-                    "No work runs until it is thawed on the Backups page."))
+                    "No work runs until it is resumed."))
+                p { a href=(ctx.url("recovery", &[])) { "The Recovery page has the next step." } }
             }
-            @if let Ok(list) = &list { (view::staleness(list.as_of.as_ref())) }
+            @if let Ok(list) = &list { (view::staleness(list.as_of.as_ref())) (filters::unevaluated(list.scan.as_ref())) }
             (cause)
         }
         (filters::form(ctx, "instances"))
@@ -43,22 +44,24 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         @if matches!(ctx.params.get("status"), "failed" | "held" | "stuck") {
             a.button href=(ctx.url_with("failures", &[("cause", ""), ("cursor", "")])) { "Group by cause" }
         }
-        details.dropdown.end {
+        (spreadsheet::button(ctx, "instances"))
+        @let verbs = selection::verbs(ctx);
+        @if !verbs.is_empty() { details.dropdown.end {
             summary.button { "Bulk action" }
             div {
-                @for verb in BulkAction::ALL.map(BulkAction::as_str) {
+                @for verb in verbs {
                     a href=(ctx.url_with("bulk", &[("verb", verb), ("cursor", "")])) {
                         (label(verb)) " all matches…"
                     }
                 }
             }
-        }
+        } }
         (actions::button(ctx, "instance start", ""))
     };
     Page { buttons, status: list.map_or_else(|it| it.status, |_| 200), ..Page::live("Instances", body) }
 }
 
-fn sort(ctx: &Context<'_>) -> InstanceSort {
+pub(super) fn sort(ctx: &Context<'_>) -> InstanceSort {
     ctx.params.get("sort").parse().unwrap_or(InstanceSort::Newest)
 }
 
@@ -70,6 +73,7 @@ async fn search(ctx: &Context<'_>) -> Result<InstanceList> {
         query.limit = Some(PAGE_SIZE - found.instances.len());
         let page = ctx.read(api::list_instances(&ctx.hub, &query)).await?;
         found.instances.extend(page.instances);
+        api::Scan::add(&mut found.scan, page.scan);
         found.as_of = found.as_of.or(page.as_of);
         if page.next.is_none() || found.instances.len() >= PAGE_SIZE || ctx.elapsed_ms() > SEARCH_MS_MAX {
             found.next = page.next;
@@ -133,7 +137,7 @@ fn results(ctx: &Context<'_>, list: &InstanceList) -> Markup {
         } @else if filters::is_narrowed(&ctx.params) || ctx.params.has("status") {
             (view::empty(
                 "No instance matches",
-                "Names, versions and tags must match exactly. Try fewer filters.",
+                "Letter case matters in every filter, and names, versions and tags must be whole.",
             ))
         } @else {
             (view::empty("No instances yet", "Start one from an SDK client, or with the button above."))
@@ -143,11 +147,12 @@ fn results(ctx: &Context<'_>, list: &InstanceList) -> Markup {
 }
 
 fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
+    let is_read_only = selection::verbs(ctx).is_empty();
     let rows = html! {
         @for it in instances {
             tr id={ "row-" (api::percent_encode(&it.id)) } {
-                td { (selection::checkbox(it)) }
-                td { (view::status(it.status)) }
+                td { (selection::checkbox(it, is_read_only)) }
+                td { (super::instance::badge(it)) }
                 td { (view::instance_link(ctx, &it.id)) }
                 td {
                     (clip(&it.name, 60))
@@ -174,7 +179,7 @@ fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
         form.selectable action="./selection" autocomplete="off" {
             div.scroll tabindex="0" { table.instances {
                 thead { tr {
-                    th { input.scripted type="checkbox" data-all aria-label="Select all rows"; }
+                    th { input.scripted type="checkbox" data-all disabled[is_read_only] aria-label="Select all rows"; }
                     th { "Status" }
                     (column("Instance", InstanceSort::Id, "other"))
                     th { "Name" }

@@ -115,7 +115,9 @@ fn summary(ctx: &Context<'_>, link: &HubLink) -> Markup {
             div.buttons {
                 @if is_standby {
                     (actions::button(ctx, "link switchover", hub))
-                    a.button.risky href=(ctx.url("link-failover", &[("id", hub)])) { "Plan failover" }
+                    @if actions::is_allowed(ctx, "link failover") {
+                        a.button.risky href=(ctx.url("link-failover", &[("id", hub)])) { "Plan failover" }
+                    }
                 }
                 (actions::button(ctx, "link delete", hub))
             }
@@ -145,7 +147,6 @@ pub(crate) async fn failover(ctx: &Context<'_>) -> Result<Page> {
     let plan =
         ctx.api.call(api::plan_failover(ctx.params.required("id")?, &api::FailoverQuery::default())).await?;
     let seen = plan.owner_seen_at.as_deref().map_or_else(view::unknown, |at| relative(at, ctx.now));
-    let next = ctx.url("action", &[("verb", "link failover"), ("id", &plan.hub), ("plan", &plan.plan)]);
     let body = html! {
         section.card.stack {
             dl.facts {
@@ -160,7 +161,7 @@ pub(crate) async fn failover(ctx: &Context<'_>) -> Result<Page> {
                 @if let Some(wait) = plan.lease_wait_ms { (fact("Wait for the lease", &millis(wait))) }
             }
             ul { @for warning in &plan.warnings { li { (view::prose(warning)) } } }
-            div.buttons { a.button.risky href=(next) { "Continue" } }
+            div.buttons { (actions::button_with(ctx, "link failover", "Continue", &[("id", &plan.hub), ("plan", &plan.plan)])) }
         }
     };
     Ok(Page::fixed("Failover plan", body))

@@ -18,7 +18,7 @@ const LEVELS: [&str; 3] = ["region", "zone", "rack"];
 const REPLICAS_MAX: usize = 400;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
-    let (topology, loss) = tokio::join!(Topology::read(ctx, &ctx.session.hubs), simulate_loss(ctx));
+    let (topology, loss) = tokio::join!(Topology::of_cluster(ctx), simulate_loss(ctx));
     let topology = topology?;
     let (lost, verdict) = loss.unwrap_or_else(|problem| (Vec::new(), view::problem(&problem)));
     let domains = |depth| topology.nodes.iter().map(|node| domain(node, depth)).collect::<BTreeSet<_>>();
@@ -67,21 +67,20 @@ async fn simulate_loss(ctx: &Context<'_>) -> Result<(Vec<u64>, Markup)> {
     if level.is_empty() {
         return Ok(Default::default());
     }
-    let (plan, nodes, hubs, backup) = tokio::join!(
-        ctx.api.call(api::show_cluster_plan()),
-        ctx.api.call(api::list_nodes()),
-        super::overview::active_hubs(ctx),
-        async { if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None } }
-    );
-    let (plan, nodes, hubs) = (plan?, nodes?.nodes, hubs.unwrap_or_default());
+    let (plan, backup) =
+        tokio::join!(ctx.api.call(api::show_cluster_plan(&api::ClusterPlanQuery::default())), async {
+            if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None }
+        });
+    let plan = plan?;
     let mut domains = plan.levels.iter().filter(|it| it.level == level).flat_map(|it| &it.domains);
     let Some(loss) = domains.find(|it| it.domain == domain) else {
         return Ok((Vec::new(), view::notice(Tone::Unknown, "The cluster has no such fault domain", "")));
     };
-    let effect = Exposure { plan: &plan, nodes: &nodes, hubs: &hubs, backup: backup.as_ref() }.effect(loss);
+    let effect = Exposure { plan: &plan, backup: backup.as_ref() }.effect(loss);
     let verdict = html! {
         div.notice.(effect.tone) {
             strong { "If " (level) " " (domain) " failed now: " (effect.service) }
+            @for reason in &effect.reasons { p { (view::prose(reason)) } }
             p {
                 (effect.data) " if it never returns. "
                 @if !loss.fits_elsewhere { "The other nodes cannot replace all of its replicas. " }

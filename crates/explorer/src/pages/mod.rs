@@ -1,6 +1,9 @@
 //! The pages, and the cluster data that several of them share (`topology`, `exposure`).
 
+mod activities;
+pub(crate) mod approvals;
 pub(crate) mod audit;
+mod backlog;
 pub(crate) mod backups;
 pub(crate) mod bulk;
 pub(crate) mod collections;
@@ -20,12 +23,14 @@ pub(crate) mod node;
 mod outage;
 pub(crate) mod overview;
 pub(crate) mod partition;
+pub(crate) mod purges;
 pub(crate) mod recovery;
 pub(crate) mod restore;
 pub(crate) mod schedules;
 pub(crate) mod selection;
 pub(crate) mod services;
 pub(crate) mod sites;
+pub(crate) mod spreadsheet;
 mod topology;
 mod trend;
 pub(crate) mod upgrades;

@@ -1,6 +1,6 @@
 //! One node: its location, health and replicas.
 
-use maud::html;
+use maud::{Markup, html};
 
 use super::topology::{self, Topology};
 use crate::actions;
@@ -11,7 +11,7 @@ use crate::view::{self, Page, Tone, fact};
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let id = ctx.params.required("id")?;
-    let topology = Topology::read(ctx, &ctx.session.hubs).await?;
+    let topology = Topology::of_cluster(ctx).await?;
     let node = topology.nodes.iter().find(|node| node.name == id || node.id.to_string() == id);
     let node = node.ok_or_else(|| not_found(format!("the cluster has no node {id:?}")))?;
     let rows = html! {
@@ -26,12 +26,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
     };
     let is_draining = node.state == api::ClusterNodeState::Draining;
+    let progress = if is_draining { drain_progress(ctx, &topology, node).await } else { Markup::default() };
     let body = html! {
         (topology.caveats)
-        @if is_draining {
-            (view::notice(Tone::Active, &format!("Draining: {} left", plural(node.replicas.into(), "replica")),
-                "`outlast cluster plan` shows the next moves. The Services page shows what still runs here."))
-        }
+        (progress)
         section.card {
             dl.facts {
                 (fact("Peer address", &or(&node.address, "None")))
@@ -59,4 +57,32 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
     };
     Ok(Page { badge: topology.node_badge(node), buttons, ..Page::live(&node.name, body) })
+}
+
+async fn drain_progress(ctx: &Context<'_>, topology: &Topology, node: &api::ClusterNode) -> Markup {
+    if node.replicas > 0 {
+        let title = format!("Draining: {} left", plural(node.replicas.into(), "replica"));
+        return view::notice(Tone::Active, &title, "`outlast cluster plan` shows the next moves.");
+    }
+    // A replica may still vote after it has left the placement.
+    let is_settled = |it: &api::Partition| {
+        it.voters
+            .as_ref()
+            .is_some_and(|voters| voters.iter().all(|id| it.replicas.iter().any(|it| it.replica == *id)))
+    };
+    if !topology.hubs.iter().flat_map(|it| &it.partitions).all(is_settled) {
+        return view::notice(Tone::Active, "Draining: waiting for partitions to confirm their voters", "");
+    }
+    let services = match ctx.api.call(api::list_services()).await {
+        Ok(list) => list.services,
+        Err(problem) => return view::problem(&problem),
+    };
+    match services.iter().find(|it| it.instances.iter().any(|it| it.node_id == node.id)) {
+        Some(it) => view::notice(Tone::Active, &format!("Draining: service {} still runs here", it.name), ""),
+        None => view::notice(
+            Tone::Good,
+            "Drained: no partitions or services are left",
+            "The node may still hold a replica of the catalog. To retire it, run `outlast node remove`.",
+        ),
+    }
 }

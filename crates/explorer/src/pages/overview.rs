@@ -7,7 +7,7 @@ use api::{
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
-use super::{backups, exposure, links, outage, sites, topology, trend};
+use super::{approvals, backups, exposure, links, outage, sites, topology, trend};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -26,15 +26,16 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     if ctx.session.credential.as_ref().is_some_and(|it| !it.hubs.is_empty()) {
         return scoped(ctx, &names, &rates.await).await;
     }
-    let (hubs, mut status, mut health, nodes, plan, backup, rates, trend) = tokio::join!(
+    let (hubs, mut status, mut health, nodes, plan, backup, rates, trend, requests) = tokio::join!(
         active_hubs(ctx),
         ctx.api.call(api::status()),
         ctx.api.call(api::show_health(&api::HealthQuery::default())),
         ctx.api.call(api::list_nodes()),
-        ctx.api.call(api::show_cluster_plan()),
+        ctx.api.call(api::show_cluster_plan(&api::ClusterPlanQuery::default())),
         async { if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None } },
         rates,
-        trend::panel(ctx)
+        trend::panel(ctx),
+        approvals::banner(ctx)
     );
     let nodes = nodes.ok().map(|it| it.nodes);
     if let (Ok(status), Ok(health)) = (&status, &mut health) {
@@ -57,6 +58,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     let linked = status.as_ref().map_or(&[][..], |it| &it.links[..]);
     let body = html! {
         (view::not_serving(ctx))
+        (requests)
         div.stats {
             (view::stat("Nodes", &nodes.as_deref().map_or_else(view::unknown, reachable), "reachable"))
             (view::stat("Running", &total(&[Status::Running]), "instances"))
@@ -70,9 +72,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         (trend)
         (links::panel(linked))
         (view::card("If it failed now", &match &plan {
-            Ok(plan) => exposure::Exposure {
-                plan, hubs, nodes: nodes.as_deref().unwrap_or_default(), backup: backup.as_ref(),
-            }.summary(ctx),
+            Ok(plan) => exposure::Exposure { plan, backup: backup.as_ref() }.summary(ctx),
             Err(problem) => view::problem(problem),
         }))
     };

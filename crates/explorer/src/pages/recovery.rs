@@ -3,6 +3,7 @@
 use api::{DataLossRisk, PartitionDiagnosis, Recovery, RecoveryStage, RecoveryState};
 use maud::{Markup, html};
 
+use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
 use crate::view::format::{clip, exact, label, number, sentence};
@@ -13,7 +14,7 @@ const PARTITIONS_MAX: usize = 64;
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let status = ctx.api.call(api::show_recovery()).await?;
     let (tone, summary) = match status.state {
-        RecoveryState::Ok => (Tone::Good, "Every partition has a leader. There is nothing to recover."),
+        RecoveryState::Ok => (Tone::Good, "Every partition has a leader, and no task hub is frozen."),
         RecoveryState::NoLeader => {
             (Tone::Warning, "A partition has no leader. This is normal during an election.")
         }
@@ -22,13 +23,19 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         RecoveryState::DecisionPending => {
             (Tone::Warning, "A recovered partition awaits a decision about data loss.")
         }
-        RecoveryState::Unknown => (Tone::Unknown, "This node does not know the state of the cluster."),
+        RecoveryState::Frozen => (Tone::Warning, "Every partition has a leader, but a task hub is frozen."),
+        RecoveryState::Unknown | RecoveryState::NodeStopped | RecoveryState::DataLost => {
+            (Tone::Unknown, "This node does not know the state of the cluster.")
+        }
     };
     // Receipts are in the catalog. If the status could not read it, do not wait for it again.
     let receipts = match status.recoveries {
         Some(_) => ctx.api.call(api::list_recoveries()).await.ok(),
         None => None,
     };
+    // The newest first, and those of deleted hubs last.
+    let mut listed = Vec::from_iter(receipts.iter().flat_map(|it| it.recoveries.iter().rev()));
+    listed.sort_by_key(|it| !ctx.session.hubs.contains(&it.hub));
     let down = status.nodes_down.join(", ");
     let body = html! {
         (view::notice(tone, summary, &if down.is_empty() { down } else { format!("Nodes down: {down}") }))
@@ -39,7 +46,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                     @for step in &status.next {
                         li {
                             p { (view::prose(&sentence(&step.advice))) }
-                            @if let Some(command) = &step.command { (view::command(command)) }
+                            @if let Some(command) = &step.command { (view::command(command)) (button_for(ctx, command)) }
                         }
                     }
                 }
@@ -53,7 +60,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             p { (status.partitions.len() - PARTITIONS_MAX) " more partitions have no leader." }
         }
         @if let Some(list) = &receipts {
-            @for recovery in list.recoveries.iter().rev() { (receipt(recovery)) }
+            @for recovery in listed { (receipt(ctx, recovery)) }
             @if list.recoveries.is_empty() && status.partitions.is_empty() {
                 section.card {
                     (view::empty(
@@ -94,14 +101,25 @@ fn stage(stage: RecoveryStage) -> Markup {
     }
 }
 
-fn receipt(recovery: &Recovery) -> Markup {
+/// A button that does what a suggested thaw does.
+fn button_for(ctx: &Context<'_>, command: &str) -> Markup {
+    let hub = command.strip_prefix("outlast hub thaw ").and_then(|rest| rest.split(' ').next());
+    let single = if command.ends_with("--accept-single-copy") { "on" } else { "" };
+    html! {
+        @if let Some(hub) = hub.filter(|it| ctx.session.hubs.iter().any(|known| known == it)) {
+            (actions::button_with(ctx, "hub thaw", &format!("Thaw {hub}"), &[("hub", hub), ("accept-single-copy", single)]))
+        }
+    }
+}
+
+fn receipt(ctx: &Context<'_>, recovery: &Recovery) -> Markup {
     let rows = html! {
         @for it in &recovery.partitions {
             tr {
-                td { (it.partition) }
-                td { @if it.from_backup { "Backup" } @else { (it.node) } }
-                td { (number(it.last_index)) }
-                td { (data_loss(it.data_loss)) }
+                td data-label="Partition" { (it.partition) }
+                td data-label="Source" { @if it.from_backup { "Backup" } @else { (it.node) } }
+                td data-label="Last entry kept" { (number(it.last_index)) }
+                td data-label="Verdict" { (data_loss(it.data_loss)) }
                 td {
                     (sentence(&it.reason))
                     @if let (Some(from), Some(until)) = (&it.lost_from, &it.lost_until) {
@@ -129,6 +147,13 @@ fn receipt(recovery: &Recovery) -> Markup {
             (view::table(&["Partition", "Source", "Last entry kept", "Verdict", "Evidence"], &rows))
             @if let Some(scope) = &recovery.scope { p.muted { (scope) } }
             @if let Some(next) = &recovery.next { p { (view::prose(next)) } }
+            @if recovery.stage == RecoveryStage::AwaitingDecision && ctx.session.hubs.contains(&recovery.hub) {
+                div.toolbar {
+                    @let id = recovery.id.to_string();
+                    (actions::button_with(ctx, "recovery decide", "", &[("hub", &recovery.hub), ("id", &id)]))
+                    (actions::button_with(ctx, "hub restore", "Restore from backup", &[("hub", &recovery.hub), ("replace", "on")]))
+                }
+            }
         }
     }
 }
@@ -144,7 +169,7 @@ pub(super) fn evidence(partition: &PartitionDiagnosis) -> Markup {
             };
             tr {
                 td { (replica.node) @if replica.witness { " (witness)" } }
-                td {
+                td data-label="State" {
                     (view::badge(tone, &label(&replica.state)))
                     @if let Some(error) = &replica.error { p { (clip(error, 500)) } }
                     @if let Some(it) = &replica.last_panic {
@@ -152,13 +177,13 @@ pub(super) fn evidence(partition: &PartitionDiagnosis) -> Markup {
                     }
                 }
                 @if let Some(log) = &replica.log {
-                    td { (log.lineage) }
-                    td {
+                    td data-label="Lineage" { (log.lineage) }
+                    td data-label="Last entry" {
                         (number(log.last_index)) span.muted { " in term " (log.last_term) " " }
                         @if log.tail_unverified { (view::badge(Tone::Warning, "Tail unverified")) }
                     }
-                    td { (number(log.commit_index)) }
-                    td { (number(log.applied_index)) }
+                    td data-label="Committed" { (number(log.commit_index)) }
+                    td data-label="Applied" { (number(log.applied_index)) }
                 } @else { td colspan="4" { (view::unknown()) } }
             }
         }

@@ -5,6 +5,7 @@ use api::{
 };
 use maud::{Markup, html};
 
+use super::purges;
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -60,6 +61,8 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
                 (confirmation(ctx, plan))
             }
         }
+        @if let Some(it) = &result.instance { (purges::one(ctx, it)) }
+        @if let Some(it) = &result.purged { (purges::many(ctx, it)) }
         @if let Some(point) = &result.point {
             @let verified = point.instances.map(|count| format!("Instances verified: {}", number(count)));
             (view::notice(
@@ -170,6 +173,10 @@ pub(crate) async fn start(ctx: &Context<'_>) -> Result<Reply> {
 pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
     let it = ctx.api.call(api::show_restore(ctx.params.number("id")?)).await?;
     let is_running = matches!(it.state, RestoreState::Staging | RestoreState::Aborting);
+    let hub =
+        if it.state == RestoreState::Done { ctx.api.call(api::show_hub(&it.hub)).await.ok() } else { None };
+    let hub = hub.filter(|hub| hub.state == api::HubState::Active);
+    let is_frozen = hub.as_ref().is_some_and(|hub| !hub.freezes.is_empty());
     let body = html! {
         @if let Some(error) = &it.error { (view::warning(Tone::Bad, error)) }
         @if let Some(loss) = &it.unarchived { (view::warning(Tone::Warning, loss)) }
@@ -177,8 +184,12 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
             (view::notice(
                 Tone::Good,
                 &format!("Task hub {} is restored", it.hub),
-                "It stays frozen until it is thawed.",
+                if is_frozen { "It stays frozen until it is thawed." } else { "" },
             ))
+        }
+        @if hub.is_some() && it.replaced.is_some() {
+            p { "To list the client requests that it rolled back, so that you can replay them:" }
+            (CommandLine::new("backup replay").argument(&it.hub).flag("dry-run", true))
         }
         section.card {
             @if is_running { (progress(&it.progress)) }
@@ -195,12 +206,10 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
     };
     let buttons = html! {
         @if it.state == RestoreState::Staging { (actions::button(ctx, "backup cancel", &it.id.to_string())) }
-        @if it.state == RestoreState::Done {
-            a.button href=(url("instances", &[("hub", &it.hub)])) { "Inspect instances" }
-            a.button href=(url("action", &[("hub", &it.hub), ("verb", "hub thaw")])) { "Thaw" }
-        }
+        @if hub.is_some() { a.button href=(url("instances", &[("hub", &it.hub)])) { "Inspect instances" } }
+        @if is_frozen { (actions::button_with(ctx, "hub thaw", "", &[("hub", &it.hub)])) }
     };
     let title = format!("Restore {}", it.id);
-    let page = if is_running { Page::progress(&title, body) } else { Page::fixed(&title, body) };
+    let page = if is_running { Page::progress(&title, body) } else { Page::live(&title, body) };
     Ok(Page { badge: badge(it.state), buttons, ..page })
 }

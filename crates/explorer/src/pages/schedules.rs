@@ -7,7 +7,7 @@ use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
 use crate::shell::CommandLine;
-use crate::view::format::{clip, label, millis, number, relative};
+use crate::view::format::{clip, deadline, label, millis, number};
 use crate::view::{self, Page, Tone};
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
@@ -39,15 +39,15 @@ fn row(ctx: &Context<'_>, it: &Schedule) -> Markup {
         tr {
             td { (view::badge(tone, &label(it.state.as_str()))) }
             td { strong { (it.name) } @if let Some(why) = &it.paused_because { p.muted { (clip(why, 100)) } } }
-            td {
+            td data-label="Orchestration" {
                 a href=(ctx.url("instances", &[("name", &it.orchestration)])) { (clip(&it.orchestration, 60)) }
             }
-            td {
+            td data-label="When" {
                 @if let Some(cron) = &it.cron { code { (cron) } " " (it.zone.as_deref().unwrap_or("UTC")) }
                 @if let Some(seconds) = it.every_seconds { "Every " (millis(seconds.saturating_mul(1_000))) }
             }
-            td { (relative(it.next_at.as_deref().unwrap_or_default(), ctx.now)) }
-            td {
+            td data-label="Next run" { @if let Some(at) = &it.next_at { (deadline(at, ctx.now)) } @else { "–" } }
+            td data-label="Runs" {
                 (number(it.started))
                 @if it.skipped > 0 { ", " (number(it.skipped)) " skipped" }
                 @if let Some(id) = &it.last_instance {

@@ -18,11 +18,20 @@ const CONCURRENT_READS: usize = 5;
 /// The form field with a previewed execution and its instance.
 const EXECUTION: &str = "execution";
 
-pub(super) fn checkbox(instance: &api::Instance) -> Markup {
+pub(super) fn is_allowed(ctx: &Context<'_>, action: BulkAction) -> bool {
+    actions::is_allowed(ctx, &format!("instance {action}"))
+}
+
+/// The actions that the user's roles allow.
+pub(super) fn verbs(ctx: &Context<'_>) -> Vec<&'static str> {
+    BulkAction::ALL.into_iter().filter(|it| is_allowed(ctx, *it)).map(BulkAction::as_str).collect()
+}
+
+pub(super) fn checkbox(instance: &api::Instance, is_read_only: bool) -> Markup {
     let allowed = BulkAction::ALL.into_iter().filter(|action| super::instance::allows(instance, *action));
     let verbs = Vec::from_iter(allowed.map(BulkAction::as_str)).join(" ");
     html! {
-        input type="checkbox" name="id" value=(instance.id) data-verbs=(verbs)
+        input type="checkbox" name="id" value=(instance.id) data-verbs=(verbs) disabled[is_read_only]
             aria-label={ "Select " (instance.id) };
     }
 }
@@ -33,7 +42,7 @@ pub(super) fn toolbar(ctx: &Context<'_>) -> Markup {
         div.selection {
             input type="hidden" name="hub" value=(ctx.hub);
             strong { "selected" }
-            @for verb in BulkAction::ALL.map(BulkAction::as_str) {
+            @for verb in verbs(ctx) {
                 button.button name="verb" value=(verb) { (label(verb)) "…" }
             }
             button.quiet type="reset" { "Clear selection" }

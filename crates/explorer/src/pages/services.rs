@@ -18,9 +18,9 @@ pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
             tr {
                 td { (badge(service)) }
                 td { a href=(ctx.url("service", &[("id", &service.name)])) { (service.name) } }
-                td { (readiness(service)) }
-                td { (service.version) }
-                td { @if let Some(version) = service.current() { code { (clip(&version.command_line(), 80)) } } }
+                td data-label="Ready" { (readiness(service)) }
+                td data-label="Version" { (service.version) }
+                td data-label="Command" { @if let Some(version) = service.current() { code { (clip(&version.command_line(), 80)) } } }
             }
         }
     };
@@ -57,7 +57,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             (view::card("Instances", &view::table(&columns, &instances)))
         }
         (view::card("Versions", &versions(ctx, &service)))
-        (view::card("Recent output", &logs.map_or_else(|problem| view::problem(&problem), |logs| output(&logs))))
+        @if !logs.as_ref().is_err_and(|it| it.status == 403) {
+            (view::card("Recent output", &logs.map_or_else(|problem| view::problem(&problem), |logs| output(&logs))))
+        }
     };
     let verbs: &[&str] = if service.deleted_at.is_some() {
         &["service undelete"]
@@ -89,17 +91,15 @@ fn instance_row(ctx: &Context<'_>, service: &str, instance: &ServiceInstance) ->
         State::Backoff => Tone::Bad,
         State::Unknown => Tone::Unknown,
     };
-    let restart =
-        ctx.url("action", &[("verb", "service restart"), ("id", service), ("node", &instance.node)]);
     html! {
         tr {
             td { (view::badge(tone, &label(instance.state.as_str()))) }
-            td { a href=(ctx.url("node", &[("id", &instance.node_id.to_string())])) { (instance.node) } }
-            td { @if instance.version > 0 { (instance.version) } }
-            td { @if let Some(address) = &instance.address { code { (address) } } }
-            td { @if let Some(at) = &instance.started_at { (relative(at, ctx.now)) } }
-            td { (instance.restarts) @if let Some(why) = &instance.last_failure { p.muted { (clip(why, 60)) } } }
-            td { a.button href=(restart) { "Restart" } }
+            td data-label="Node" { a href=(ctx.url("node", &[("id", &instance.node_id.to_string())])) { (instance.node) } }
+            td data-label="Version" { @if instance.version > 0 { (instance.version) } }
+            td data-label="Address" { @if let Some(address) = &instance.address { code { (address) } } }
+            td data-label="Started" { @if let Some(at) = &instance.started_at { (relative(at, ctx.now)) } }
+            td data-label="Restarts" { (instance.restarts) @if let Some(why) = &instance.last_failure { p.muted { (clip(why, 60)) } } }
+            td { (actions::button_with(ctx, "service restart", "", &[("id", service), ("node", &instance.node)])) }
         }
     }
 }
@@ -108,12 +108,12 @@ fn versions(ctx: &Context<'_>, service: &Service) -> Markup {
     let rows = html! {
         @for version in service.versions.iter().rev() {
             tr {
-                td { (version.version) }
-                td { code { (clip(&version.command_line(), 120)) } }
-                td { (version.hub) }
-                td { (clip(&version.probe, 40)) }
-                td { (clip(version.artifact.as_deref().unwrap_or("none"), 80)) }
-                td { (relative(&version.created_at, ctx.now)) }
+                td data-label="Version" { (version.version) }
+                td data-label="Command" { code { (clip(&version.command_line(), 120)) } }
+                td data-label="Task hub" { (version.hub) }
+                td data-label="Probe" { (clip(&version.probe, 40)) }
+                td data-label="Artifact" { (clip(version.artifact.as_deref().unwrap_or("none"), 80)) }
+                td data-label="Created" { (relative(&version.created_at, ctx.now)) }
             }
         }
     };

@@ -9,6 +9,7 @@ use super::topology::{self, Topology};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
+use crate::permissions::need;
 use crate::view::chart::{Scale, lane};
 use crate::view::format::{exact, label, millis, or, parse_time, plural, relative};
 use crate::view::{self, Page, Tone, fact};
@@ -18,7 +19,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         ctx.read(api::show_lease(&ctx.hub)),
         ctx.read(api::list_lease_changes(&ctx.hub)),
         ctx.read(api::show_hub(&ctx.hub)),
-        Topology::read(ctx, std::slice::from_ref(&ctx.hub))
+        Topology::of_hub(ctx)
     );
     let (lease, receipts) = (lease?, receipts?.changes);
     let created = hub.ok().and_then(|hub| parse_time(&hub.created_at?));
@@ -59,7 +60,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     };
     let buttons = html! {
         @if lease.pending_failback.is_some() { (actions::button(ctx, "lease approve", "")) }
-        a.button href=(ctx.url("handover", &[])) { "Hand over…" }
+        @if ctx.may(need::<api::MoveLease>()) { a.button href=(ctx.url("handover", &[])) { "Hand over…" } }
     };
     Ok(Page { buttons, ..Page::live("Sites and lease", body) })
 }
@@ -111,7 +112,7 @@ fn site_cards(ctx: &Context<'_>, lease: &HubLease, topology: &Topology) -> Marku
                             &topology::lag(replicas.iter().try_fold(0, |max, it| Some(it.2.lag?.max(max)))),
                         ))
                     }
-                    @if state == "Standby" {
+                    @if state == "Standby" && ctx.may(need::<api::MoveLease>()) {
                         a.button href=(ctx.url("handover", &[("to", site)])) { "Hand over to " (site) }
                     }
                 }

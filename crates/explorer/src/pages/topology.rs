@@ -1,7 +1,8 @@
 //! Nodes, replicas and their health, as the cluster pages need them.
 
+use std::collections::BTreeMap;
+
 use api::{ClusterHealth, ClusterNode, ClusterNodeState, HealthState, Partition, PartitionList, Replica};
-use futures_util::future::join_all;
 use maud::{Markup, html};
 
 use crate::client::Result;
@@ -18,16 +19,28 @@ pub(super) struct Topology {
     pub(super) nodes: Vec<ClusterNode>,
     pub(super) hubs: Vec<PartitionList>,
     pub(super) health: Option<ClusterHealth>,
+    /// The state of each subject in `health`.
+    states: BTreeMap<String, HealthState>,
     /// Says which of the data is cached or missing.
     pub(super) caveats: Markup,
 }
 
 impl Topology {
-    pub(super) async fn read(ctx: &Context<'_>, hubs: &[String]) -> Result<Self> {
+    /// With the partitions of all hubs, from one call.
+    pub(super) async fn of_cluster(ctx: &Context<'_>) -> Result<Self> {
+        Self::read(ctx, async { Ok(ctx.api.call(api::list_all_partitions()).await?.hubs) }).await
+    }
+
+    /// With the partitions of the selected hub.
+    pub(super) async fn of_hub(ctx: &Context<'_>) -> Result<Self> {
+        Self::read(ctx, async { Ok(vec![ctx.api.call(api::list_partitions(&ctx.hub)).await?]) }).await
+    }
+
+    async fn read(ctx: &Context<'_>, hubs: impl Future<Output = Result<Vec<PartitionList>>>) -> Result<Self> {
         let (list, health, hubs) = tokio::join!(
             ctx.api.call(api::list_nodes()),
             ctx.api.call(api::show_health(&api::HealthQuery::default())),
-            join_all(hubs.iter().map(|hub| ctx.api.call(api::list_partitions(hub))))
+            hubs
         );
         let api::ClusterNodeList { mut nodes, cached_at, .. } = list?;
         let caveats = html! {
@@ -35,9 +48,9 @@ impl Topology {
                 (view::notice(Tone::Warning, "The catalog is unavailable",
                     &format!("Placement is as of {}. Reachability is current.", exact(&at))))
             }
-            @if let Some(problem) = hubs.iter().find_map(|it| it.as_ref().err()) { (view::problem(problem)) }
+            @if let Err(problem) = &hubs { (view::problem(problem)) }
         };
-        let hubs: Vec<PartitionList> = hubs.into_iter().flatten().collect();
+        let (hubs, health) = (hubs.unwrap_or_default(), health.ok());
         if nodes.is_empty() {
             // A single node is not registered, and hosts every replica.
             let replica = hubs.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas).next();
@@ -46,7 +59,9 @@ impl Topology {
         }
         nodes.retain(|node| node.state != ClusterNodeState::Removed);
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(Self { nodes, hubs, health: health.ok(), caveats })
+        let subjects = health.iter().flat_map(|it| &it.subjects);
+        let states = subjects.map(|it| (it.subject.clone(), it.health)).collect();
+        Ok(Self { nodes, hubs, health, states, caveats })
     }
 
     pub(super) fn replicas_on(&self, node: u64) -> Vec<(&str, &Partition, &Replica)> {
@@ -58,8 +73,7 @@ impl Topology {
     }
 
     pub(super) fn health_of(&self, subject: &str) -> Markup {
-        let mut subjects = self.health.iter().flat_map(|it| &it.subjects);
-        view::health(subjects.find(|it| it.subject == subject).map(|it| it.health))
+        view::health(self.states.get(subject).copied())
     }
 
     pub(super) fn node_badge(&self, node: &ClusterNode) -> Markup {

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
+use crate::permissions::need;
 use crate::view::format::{clip, label, relative, sentence};
 use crate::view::{self, Page, Tone};
 
@@ -49,6 +50,9 @@ fn card(ctx: &Context<'_>, it: &RollingUpgrade, has_actions: bool) -> Markup {
         UpgradeState::RolledBack | UpgradeState::Aborted => (Tone::Bad, Vec::new()),
         UpgradeState::Planned | UpgradeState::Unknown => (Tone::Unknown, Vec::new()),
     };
+    let is_deployer = ctx.may(need::<api::ControlServiceUpgrade>());
+    let (id, service) =
+        (it.id.to_string(), it.service.as_deref().filter(|_| is_deployer).unwrap_or_default());
     let body = html! {
         dl.facts {
             (view::fact("State", &view::badge(tone, &label(it.state.as_str()))))
@@ -63,7 +67,7 @@ fn card(ctx: &Context<'_>, it: &RollingUpgrade, has_actions: bool) -> Markup {
             (view::table(&["Upgrade domain", "Node", "State", "Previous version"], &html! { @for node in &it.nodes { (row(node)) } }))
             p.muted { "Policy: " (it.policy) }
             @if has_actions {
-                div.buttons { @for verb in &verbs { (actions::button(ctx, verb, &it.id.to_string())) } }
+                div.buttons { @for verb in &verbs { (actions::button_with(ctx, verb, "", &[("id", &id), ("service", service)])) } }
             }
         }
     };

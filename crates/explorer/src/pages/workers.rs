@@ -1,4 +1,4 @@
-//! The workers of a task hub, individually and by site and app, and its activity limits.
+//! The workers of a task hub, individually and by site and app, its backlog and its activity limits.
 
 use api::{HubLimits, HubWorkers, WorkerList, WorkerState};
 use maud::{Markup, html};
@@ -16,10 +16,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             view::empty("No work is dispatched here", "Open this page on a node that is serving."),
         ));
     }
-    let (hub, list, limits) = tokio::join!(
+    let (hub, list, limits, backlog) = tokio::join!(
         ctx.api.call(api::show_hub(&ctx.hub)),
         ctx.api.call(api::list_workers(&ctx.hub)),
-        ctx.api.call(api::show_limits(&ctx.hub))
+        ctx.api.call(api::show_limits(&ctx.hub)),
+        ctx.api.call(api::show_backlog(&ctx.hub, &api::BacklogQuery { tenant: None, limit: Some(20) }))
     );
     let list = list?;
     let body = html! {
@@ -35,6 +36,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             Ok(hub) => { (view::card("By site and app", &group_table(&hub.workers))) }
             Err(problem) => { (view::problem(problem)) }
         }
+        (view::card("Backlog by tenant", &match &backlog {
+            Ok(backlog) => super::backlog::table(&ctx.hub, backlog, limits.as_ref().ok()),
+            Err(problem) => view::problem(problem),
+        }))
         (view::card("Activity limits", &match &limits {
             Ok(limits) => limit_table(limits),
             Err(problem) => view::problem(problem),
@@ -115,6 +120,7 @@ fn limit_table(limits: &HubLimits) -> Markup {
                 td { @if let Some(count) = it.max_concurrent { (count) } @else { "Unlimited" } }
                 td { (it.rate.as_deref().unwrap_or("Unlimited")) }
                 td { (it.timeout.as_deref().unwrap_or("Default")) }
+                td { (it.heartbeat_timeout.as_deref().unwrap_or("None")) }
             }
         }
     };
@@ -122,7 +128,7 @@ fn limit_table(limits: &HubLimits) -> Markup {
     html! {
         @if limits.activities.is_empty() {
             (view::empty("No limits", "A limit caps an activity's concurrency or rate across all workers."))
-        } @else { (view::table(&["Activity", "Concurrency", "Rate", "Timeout"], &rows)) }
+        } @else { (view::table(&["Activity", "Concurrency", "Rate", "Timeout", "Heartbeat timeout"], &rows)) }
         (example.option("max-concurrent", "20"))
     }
 }

@@ -95,7 +95,7 @@ impl Chart<'_> {
                         td { strong { (instance.name) } }
                         td { (self.lane(&visible.bar(whole.from, whole.to, instance.status.into(), ""))) }
                         td { (between(whole.from, whole.to)) }
-                        td { (view::status(instance.status)) }
+                        td { (crate::pages::instance::badge(instance)) }
                     } }
                     @for (_, row) in &rows { (row) }
                 }

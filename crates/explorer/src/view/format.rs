@@ -68,6 +68,11 @@ pub(crate) fn relative(at: &str, now: i64) -> Markup {
     }
 }
 
+/// The exact time and the distance to it, for a time that the user waits for.
+pub(crate) fn deadline(at: &str, now: i64) -> Markup {
+    html! { (exact(at)) " (" (relative(at, now)) ")" }
+}
+
 pub(crate) fn sentence(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
 }

@@ -1,5 +1,6 @@
 //! The document around a page: menu, hub selector, data age and user.
 
+use api::{Action, Need};
 use maud::{DOCTYPE, Markup, html};
 
 use super::{Page, Refresh, Tone, badge, format, zone};
@@ -34,6 +35,13 @@ const MENU: &[MenuItem] = &[
         pages: &["failures"],
         key: 'f',
         icon: "M8 2l6.5 12h-13zM8 6.5V10M8 12v.01",
+    },
+    MenuItem {
+        group: "",
+        label: "Purges",
+        pages: &["purges"],
+        key: 'x',
+        icon: "M2 4h12M6 4V2h4v2M4 4l1 10h6l1-10",
     },
     MenuItem {
         group: "",
@@ -135,6 +143,19 @@ const MENU: &[MenuItem] = &[
     },
 ];
 
+/// The menu items whose pages the user may read.
+fn menu_items(ctx: &Context<'_>) -> impl Iterator<Item = &'static MenuItem> {
+    MENU.iter().filter(|item| {
+        ctx.may(match item.pages[0] {
+            "" => Need::Authenticated,
+            "map" | "services" | "upgrades" | "recovery" | "drills" => Need::Node(Action::Read),
+            "approvals" => Need::Node(Action::Recover),
+            "audit" => Need::Node(Action::Secure),
+            _ => Need::Hub(Action::Read),
+        })
+    })
+}
+
 fn document(page: &Page, theme: Option<&str>, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
@@ -188,7 +209,7 @@ pub(crate) fn signed_in(
             }
             div.heading {
                 @if let Some(item) = section.filter(|item| item.pages[0] != name) {
-                    a.parent href=(ctx.url(item.pages[0], &[])) { "← " (item.label) }
+                    a.parent href=(url(item.pages[0], &[("hub", ctx.existing_hub())])) { "← " (item.label) }
                 }
                 h1 { (page.title) }
                 (page.badge)
@@ -196,7 +217,7 @@ pub(crate) fn signed_in(
             }
             (page.body)
         }
-        (shortcuts())
+        (shortcuts(ctx))
         @if name == "instance" { script type="module" src=(assets::url("timeline.js")) {} }
     };
     document(page, theme, &body)
@@ -207,9 +228,9 @@ fn menu(ctx: &Context<'_>, name: &str) -> Markup {
         nav.menu aria-label="Main" {
             (brand())
             details.fold { summary.button { "Menu" } }
-            @for item in MENU {
+            @for item in menu_items(ctx) {
                 @if !item.group.is_empty() { span.group { (item.group) } }
-                a href=(ctx.url(item.pages[0], &[])) data-key=(item.key)
+                a href=(url(item.pages[0], &[("hub", ctx.existing_hub())])) data-key=(item.key)
                     aria-current=[item.pages.contains(&name).then_some("page")] {
                     svg viewBox="0 0 16 16" aria-hidden="true" { path d=(item.icon) {} }
                     (item.label)
@@ -226,11 +247,11 @@ fn top_bar(ctx: &Context<'_>, section: &str, can_reload: bool) -> Markup {
     html! {
         header.top {
             details.dropdown {
-                summary.button { span.muted { "Hub" } (format::clip(&ctx.hub, 64)) }
+                summary.button { span.muted { "Hub" } (format::clip(format::or(ctx.existing_hub(), "none"), 64)) }
                 div { @for hub in &ctx.session.hubs { a href=(url(section, &[("hub", hub)])) { (hub) } } }
             }
             form role="search" aria-label="Instance ID" action="./instances" {
-                input type="hidden" name="hub" value=(ctx.hub);
+                input type="hidden" name="hub" value=(ctx.existing_hub());
                 input id="search" type="search" name="id_contains" aria-label="Find an instance"
                     placeholder="Find an instance by ID";
             }
@@ -263,7 +284,7 @@ fn top_bar(ctx: &Context<'_>, section: &str, can_reload: bool) -> Markup {
     }
 }
 
-fn shortcuts() -> Markup {
+fn shortcuts(ctx: &Context<'_>) -> Markup {
     html! {
         aside id="shortcuts" popover aria-label="Keyboard shortcuts" {
             h2 { "Keyboard shortcuts" }
@@ -271,7 +292,7 @@ fn shortcuts() -> Markup {
                 dt { kbd { "/" } } dd { "Find an instance" }
                 dt { kbd { "j" } kbd { "k" } } dd { "Next and previous row" }
                 dt { kbd { "?" } } dd { "This list" }
-                @for item in MENU { dt { kbd { "g" } kbd { (item.key) } } dd { (item.label) } }
+                @for item in menu_items(ctx) { dt { kbd { "g" } kbd { (item.key) } } dd { (item.label) } }
             }
         }
     }

@@ -12,6 +12,9 @@ use maud::{Markup, html};
 use crate::context::Context;
 use crate::params::Params;
 
+/// The response to an operation that has filed a request for two-person approval.
+const APPROVAL_REQUESTED: &str = "OL-2083";
+
 pub(crate) struct Page {
     pub(crate) title: String,
     /// Shown beside the title.
@@ -47,6 +50,7 @@ impl Page {
 
     pub(crate) fn failed(error: &ProblemBody) -> Self {
         let page = match error.status {
+            _ if error.code == APPROVAL_REQUESTED => Self::fixed("Approval", problem(error)),
             403 => Self::fixed("Not permitted", problem(error)),
             404 => Self::live("Not found", problem(error)),
             500.. => Self::live("Unavailable", problem(error)),
@@ -149,6 +153,17 @@ pub(crate) fn notice(tone: Tone, title: &str, text: &str) -> Markup {
 }
 
 pub(crate) fn problem(problem: &ProblemBody) -> Markup {
+    if problem.code == APPROVAL_REQUESTED {
+        return html! {
+            div.notice.active role="status" {
+                strong { "Approval requested " (code(&problem.code)) }
+                p {
+                    "Nothing has changed yet. Once another recovery-admin has approved it under "
+                    a href="./approvals" { "Approvals" } ", submit the same form again. You have 15 minutes."
+                }
+            }
+        };
+    }
     html! {
         div.notice.(if problem.status >= 500 { Tone::Unknown } else { Tone::Bad }) role="alert" {
             strong { (format::sentence(&problem.title)) " " (code(&problem.code)) }
@@ -195,9 +210,25 @@ pub(crate) fn tab(href: &str, is_current: bool, label: &dyn maud::Render) -> Mar
     html! { a href=(href) aria-current=[is_current.then_some("true")] { (label.render()) } }
 }
 
+/// A form with one filter, which keeps the page's other parameters.
+pub(crate) fn search(ctx: &Context<'_>, page: &str, name: &str, label: &str) -> Markup {
+    html! {
+        form.card action={ "./" (page) } {
+            (hidden(&ctx.params.with(&[(name, ""), ("cursor", "")])))
+            div.fields {
+                label { (label) input name=(name) value=(ctx.params.get(name)); }
+                button.button.accent { "Search" }
+            }
+        }
+    }
+}
+
+pub(crate) fn is_entity(id: &str) -> bool {
+    id.strip_prefix('@').is_some_and(|rest| rest.contains('@'))
+}
+
 pub(crate) fn instance_link(ctx: &Context<'_>, id: &str) -> Markup {
-    let is_entity = id.strip_prefix('@').is_some_and(|rest| rest.contains('@'));
-    html! { a.id href=(ctx.url(if is_entity { "entity" } else { "instance" }, &[("id", id)])) { (id) } }
+    html! { a.id href=(ctx.url(if is_entity(id) { "entity" } else { "instance" }, &[("id", id)])) { (id) } }
 }
 
 /// Links to the first and next page of a list with cursors.

@@ -38,9 +38,28 @@ pub(crate) fn resolve(local: &str, zone: &str) -> Option<String> {
     Some(civil.in_tz(zone).ok()?.timestamp().to_string())
 }
 
+/// Converts a time as the pages show it, such as `2027-01-05 09:00:00 CET`, to RFC 3339. The API refuses
+/// abbreviations, because only the user's zone makes them unambiguous.
+pub(crate) fn parse_shown(text: &str) -> Option<String> {
+    let (local, abbreviation) = text.rsplit_once(' ')?;
+    let civil = jiff::civil::DateTime::strptime("%F %T%.f", local).ok()?;
+    let readings = || current().to_ambiguous_timestamp(civil);
+    let readings = [readings().earlier(), readings().later()].into_iter().flatten();
+    readings.map(|at| at.to_string()).find(|at| show(at, "%Z") == abbreviation)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_abbreviation_selects_one_reading_of_a_repeated_hour_in_the_users_zone() {
+        ZONE.sync_scope(TimeZone::get("Europe/Berlin").unwrap(), || {
+            assert_eq!(parse_shown("2027-10-31 02:30:00 CEST").unwrap(), "2027-10-31T00:30:00Z");
+            assert_eq!(parse_shown("2027-10-31 02:30:00 CET").unwrap(), "2027-10-31T01:30:00Z");
+            assert_eq!(parse_shown("2027-10-31 02:30:00 JST"), None);
+        });
+    }
 
     #[test]
     fn local_input_follows_daylight_saving_and_an_offset_is_not_reinterpreted() {

@@ -1,16 +1,14 @@
 //! Sets backup locations, directly or as steps of a cluster specification.
 
 use api::{
-    BackupChange, BackupChangeQuery, BackupDryRun, BackupLocation, BackupSpec, PlannedChange, SCHEMA,
+    BackupChange, BackupChangeQuery, BackupLocation, BackupSpec, PlannedChange, SCHEMA, SetDefaultBackup,
     Specification,
 };
-use axum::Json as JsonBody;
-use axum::extract::State;
 use engine::catalog::backup::{KEEP_DAYS, KEEP_DAYS_MAX, SetBackup};
 use engine::catalog::{AdminOp, Command, HubView};
 use node::HubError;
 use node::catalog::layout::Layout;
-use node::hub::last_upload::DeletionFreeze;
+use node::hubs::last_uploads::DeletionFreeze;
 use operations::admin::lookup::find_hub;
 use operations::admin::planner::Step;
 use operations::backup::{Location, PreparedBackup};
@@ -18,54 +16,27 @@ use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use crate::App;
-use crate::extract::{HubPath, Json, Params};
-use crate::permits::Need;
+use crate::adapter::route;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        set_default => Need::Node(Action::Recover),
-        set => Need::Node(Action::Recover),
-    }
+    vec![route(set_default), route(set)]
 }
 
-/// Sets or clears the default backup location.
-///
-/// New task hubs receive it, and so do existing ones that were never configured. Other hubs keep their location.
-#[route(
-    put, path = "/api/v1/backup",
-    tag = "backup", operation_id = "setDefaultBackup",
-    params(BackupDryRun),
-    request_body = BackupSpec,
-    responses((status = 200, body = BackupChange))
-)]
 async fn set_default(
-    State(app): State<App>,
-    Params(query): Params<BackupDryRun>,
-    Json(spec): Json<BackupSpec>,
-) -> Result<JsonBody<BackupChange>, Problem> {
+    app: App,
+    SetDefaultBackup { query, body: spec }: SetDefaultBackup,
+) -> Result<BackupChange, Problem> {
     let query = BackupChangeQuery { dry_run: query.dry_run, ..BackupChangeQuery::default() };
-    Box::pin(change(&app, None, &spec, query)).await.map(JsonBody)
+    Box::pin(change(&app, None, &spec, query)).await
 }
 
-/// Enables, changes or disables the backup of a task hub.
-///
-/// The store is probed first. A new location starts a new archive. The current one receives the last writes.
-#[route(
-    put, path = "/api/v1/hubs/{hub}/backup",
-    tag = "backup", operation_id = "setBackup",
-    params(("hub" = String, Path), BackupChangeQuery),
-    request_body = BackupSpec,
-    responses((status = 200, body = BackupChange))
-)]
 async fn set(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(query): Params<BackupChangeQuery>,
-    Json(spec): Json<BackupSpec>,
-) -> Result<JsonBody<BackupChange>, Problem> {
-    Box::pin(change(&app, Some(hub), &spec, query)).await.map(JsonBody)
+    app: App,
+    api::SetBackup { hub, query, body: spec }: api::SetBackup,
+) -> Result<BackupChange, Problem> {
+    Box::pin(change(&app, Some(hub), &spec, query)).await
 }
 
 async fn change(
@@ -74,9 +45,7 @@ async fn change(
     spec: &BackupSpec,
     BackupChangeQuery { dry_run, allow_incomplete_backup }: BackupChangeQuery,
 ) -> Result<BackupChange, Problem> {
-    app.allow(Action::Recover, Resource::Node)?;
-    let (service, layout) = (app.backup()?, app.node()?.layout().await?);
-    operations::backup::require_cluster_version(service.node()).await?;
+    let (service, layout) = (app.backup()?, app.node()?.layouts().read().await?);
     let operation = if spec.to.is_empty() { AdminOp::DisableBackup } else { AdminOp::EnableBackup };
     app.check_lock(operation, hub.as_deref().unwrap_or("*"), dry_run).await?;
     let current = match hub.as_ref().map(|name| find_hub(&layout, name)).transpose()? {
@@ -90,19 +59,24 @@ async fn change(
     let (before, after) = (current.as_ref().and_then(location), location(&command));
     let (url, mut warnings) = (command.url.clone(), Vec::new());
     if dry_run {
-        warnings.extend(
-            service.stores().encryption_danger(&layout).filter(|_| after.is_some()).map(str::to_owned),
-        );
+        warnings
+            .extend(service.setup.encryption_danger(&layout).filter(|_| after.is_some()).map(str::to_owned));
     } else {
         if let Some(hub) = hub.as_ref().filter(|_| before.as_ref().is_some_and(|it| it.url != url)) {
-            warnings
-                .extend(service.node().upload_before_change(hub, allow_incomplete_backup).await?.warning());
+            warnings.extend(
+                service
+                    .stores
+                    .node()
+                    .last_uploads()
+                    .upload_before_change(hub, allow_incomplete_backup)
+                    .await?
+                    .warning(),
+            );
         }
-        warnings
-            .extend(operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?);
-        warnings.extend(service.stores().location_warning(&url).await);
+        warnings.extend(service.setup.set_backup(command, app.caller()?.name()).await?);
+        warnings.extend(service.setup.location_warning(&url).await);
         if let (Some(hub), Some(before)) = (&hub, &before) {
-            warnings.extend(service.stores().record_departure(hub, &before.url).await);
+            warnings.extend(service.registers.record_departure(hub, &before.url).await);
         }
     }
     let inherits =
@@ -188,7 +162,7 @@ pub(crate) async fn plan_specification(
         )?);
     }
     for (change, _) in steps.iter_mut().filter(|it| it.0.verb == "enable-backup") {
-        let dangers = [change.danger.as_deref(), app.backup()?.stores().encryption_danger(layout)];
+        let dangers = [change.danger.as_deref(), app.backup()?.setup.encryption_danger(layout)];
         change.danger =
             dangers.into_iter().flatten().map(str::to_owned).reduce(|all, it| format!("{all}; {it}"));
     }
@@ -222,7 +196,7 @@ pub(crate) async fn probe_locations(app: &App, steps: &mut [Step]) -> Result<Vec
         for command in commands {
             if let Command::SetBackup(set) = command {
                 app.allow(Action::Recover, Resource::Node)?;
-                let prepared = app.backup()?.stores().prepare_backup(set.clone()).await?;
+                let prepared = app.backup()?.setup.prepare_backup(set.clone()).await?;
                 set.clone_from(&prepared.command);
                 locations.push(prepared);
             }
@@ -240,9 +214,11 @@ pub(crate) async fn upload_last_writes(
     let (node, mut freezes) = (app.node()?, Vec::new());
     for command in steps.iter().flat_map(|(_, commands)| commands) {
         match command {
-            Command::DeleteHub(it) => freezes.push(node.upload_before_deletion(&it.name, false).await?.1),
+            Command::DeleteHub(it) => {
+                freezes.push(node.last_uploads().upload_before_deletion(&it.name, false).await?.1)
+            }
             Command::SetBackup(it) if find_hub(layout, &it.hub).is_ok_and(|hub| hub.backup.url != it.url) => {
-                node.upload_before_change(&it.hub, false).await?;
+                node.last_uploads().upload_before_change(&it.hub, false).await?;
             }
             _ => {}
         }
@@ -266,7 +242,7 @@ pub(crate) async fn record_departures(
 ) -> Result<Vec<String>, Problem> {
     let mut records = Vec::new();
     for (hub, url) in departures {
-        records.push(app.backup()?.stores().record_departure(hub, url));
+        records.push(app.backup()?.registers.record_departure(hub, url));
     }
     Ok(futures_util::future::join_all(records).await.into_iter().flatten().collect())
 }

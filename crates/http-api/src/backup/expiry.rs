@@ -1,43 +1,21 @@
 //! The handler that deletes a task hub's earlier archives.
 
-#[cfg(test)]
-use api::BackupTask;
-use api::{BackupSource, BackupTaskResult, ExpireRequest};
-use axum::extract::State;
-use runtime::auth::{Action, Resource};
+use api::{BackupSource, BackupTaskResult, ExpireArchives};
 
 use super::selector;
 use super::tasks::{self, Started};
 use crate::App;
-use crate::extract::{HubPath, Json};
-use crate::permits::Need;
-use crate::route_table::{Route, declare_routes, route};
+use crate::adapter::route;
+use crate::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        expire => Need::Node(Action::Recover),
-    }
+    vec![route(expire)]
 }
 
-/// Starts a task that deletes archives which a task hub no longer writes.
-///
-/// Their restore points are lost. If the task is interrupted, repeat it.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/backup/expire",
-    tag = "backup", operation_id = "expireArchives",
-    params(("hub" = String, Path)),
-    request_body = ExpireRequest,
-    responses((status = 202, body = BackupTask))
-)]
-async fn expire(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Json(request): Json<ExpireRequest>,
-) -> Started {
-    app.allow(Action::Recover, Resource::Node)?;
+async fn expire(app: App, ExpireArchives { hub, body: request }: ExpireArchives) -> Started {
     let (hub, by) = (selector(&app, &hub, &BackupSource::default())?.hub, app.caller()?.name().to_owned());
     tasks::start(&app, |service, meter| async move {
-        let expiry = Some(service.expire(&hub, &request, &by, &meter).await?);
+        let expiry = Some(service.retention.expire(&hub, &request, &by, &meter).await?);
         Ok(BackupTaskResult { expiry, ..BackupTaskResult::default() })
     })
 }

@@ -1,8 +1,6 @@
 //! Handlers that freeze and thaw a task hub.
 
-use api::{BackupDryRun, FreezeReceipt, SCHEMA, ThawQuery};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{FreezeHub, FreezeReceipt, SCHEMA, ThawHub, ThawQuery};
 use engine::partition::maintenance::FROZEN_MANUALLY;
 use operations::OperationError;
 use operations::backup::{Blocker, Thaw};
@@ -10,78 +8,46 @@ use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use crate::App;
-use crate::extract::{HubPath, Params};
-use crate::permits::Need;
+use crate::adapter::route;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        freeze => Need::Hub(Action::Administer),
-        thaw => Need::HubOr(Action::Administer, Action::Recover),
-    }
+    vec![route(freeze), route(thaw)]
 }
 
-/// Stops all writes and work of a task hub.
-///
-/// Reads, replication and backup continue.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/freeze",
-    tag = "backup", operation_id = "freezeHub",
-    params(("hub" = String, Path), BackupDryRun),
-    responses((status = 200, body = FreezeReceipt))
-)]
-async fn freeze(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(query): Params<BackupDryRun>,
-) -> Result<JsonBody<FreezeReceipt>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+async fn freeze(app: App, FreezeHub { hub, query }: FreezeHub) -> Result<FreezeReceipt, Problem> {
     let (service, applied) = (app.backup()?, !query.dry_run);
-    operations::backup::require_cluster_version(service.node()).await?;
-    app.node()?.current_hub(&hub).await?;
+    app.node()?.hubs().current(&hub).await?;
     if applied {
-        service.freeze(&hub, app.caller()?.name()).await.map_err(partly_applied)?;
+        service.freezer.freeze(&hub, app.caller()?.name()).await.map_err(partly_applied)?;
     }
     let reasons = vec![FROZEN_MANUALLY.to_owned()];
-    Ok(JsonBody(FreezeReceipt { schema: SCHEMA, hub, reasons, applied, ..FreezeReceipt::default() }))
+    Ok(FreezeReceipt { schema: SCHEMA, hub, reasons, applied, ..FreezeReceipt::default() })
 }
 
-/// Resumes a frozen task hub.
-///
-/// A thaw that takes over from another cluster needs attestation by a recovery admin. Any other thaw needs an operator.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/thaw",
-    tag = "backup", operation_id = "thawHub",
-    params(("hub" = String, Path), ThawQuery),
-    responses((status = 200, body = FreezeReceipt))
-)]
-async fn thaw(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(query): Params<ThawQuery>,
-) -> Result<JsonBody<FreezeReceipt>, Problem> {
+async fn thaw(app: App, ThawHub { hub, query }: ThawHub) -> Result<FreezeReceipt, Problem> {
     match query {
         ThawQuery { attest_source_dead: true, .. } => app.allow(Action::Recover, Resource::Node)?,
         ThawQuery { dry_run: true, .. } => app.allow(Action::Read, Resource::Hub(&hub))?,
-        ThawQuery { .. } => app.allow(Action::Administer, Resource::Hub(&hub))?,
+        ThawQuery { .. } => app.allow(Action::Repair, Resource::Hub(&hub))?,
     }
     let (service, applied) = (app.backup()?, !query.dry_run);
-    let plan = Box::pin(service.plan_thaw(&hub)).await?;
+    let plan = Box::pin(service.freezer.plan_thaw(&hub)).await?;
     if applied && !plan.reasons.is_empty() {
         if plan.takeover.is_none() {
-            app.allow(Action::Administer, Resource::Hub(&hub))?;
+            app.allow(Action::Repair, Resource::Hub(&hub))?;
         }
         check_confirmed(&plan, &query)?;
         let caller = app.caller()?;
-        let thaw = Box::pin(service.thaw(&plan, query.force, caller.name()));
+        let thaw = Box::pin(service.freezer.thaw(&plan, query.force, caller.name()));
         if let Some(blocker) = thaw.await.map_err(partly_applied)? {
             return Err(blocked(&hub, &blocker));
         }
     }
     let (supersedes, blocker, warnings) =
         plan.takeover.map(|it| (Some(it.archive), it.blocker, it.warnings)).unwrap_or_default();
-    Ok(JsonBody(FreezeReceipt {
+    Ok(FreezeReceipt {
         schema: SCHEMA,
         hub,
         reasons: Vec::from_iter(plan.reasons),
@@ -91,7 +57,7 @@ async fn thaw(
         blocker: blocker.map(|it| it.why),
         warnings,
         applied,
-    }))
+    })
 }
 
 fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {

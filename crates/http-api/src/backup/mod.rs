@@ -9,6 +9,7 @@ mod freeze;
 mod inspect;
 mod restores;
 mod tasks;
+mod transfers;
 mod undo;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
         inspect::routes(),
         restores::routes(),
         tasks::routes(),
+        transfers::routes(),
         undo::routes(),
     ]
     .into_iter()

@@ -2,50 +2,31 @@
 
 use std::collections::BTreeSet;
 
-#[cfg(test)]
-use api::BackupTask;
 use api::{
-    ClusterRestoreRequest, Restore, RestoreList, RestoreRequest, RestoreTarget, SCHEMA, StartRestores,
+    ApplyRestorePlan, CancelRestore, ListRestores, PlanClusterRestore, PlanRestore, Restore, RestoreList,
+    RestoreTarget, SCHEMA, ShowRestore,
 };
-use axum::Json as JsonBody;
-use axum::extract::State;
 use engine::catalog::AdminOp;
 use operations::backup::Selector;
-use operations::backup::restore::{ClusterRequest, HubsRequest, Prepared, Purpose, Target};
+use operations::backup::restore::{HubsRequest, Prepared, Purpose, Target};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use super::tasks::{self, Started};
 use super::{is_relative, restore_time, selector};
 use crate::App;
-use crate::extract::{Json, NumberPath};
-use crate::permits::Need;
+use crate::adapter::route;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 /// One caller can have this many requests for approval open, and each replaced hub needs one.
 const HUBS_MAX: usize = 10;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        plan_hubs => Need::Node(Action::Recover),
-        plan_cluster => Need::Node(Action::Recover),
-        start => Need::Node(Action::Recover),
-        list => Need::Node(Action::Read),
-        show => Need::Node(Action::Read),
-        cancel => Need::Node(Action::Recover),
-    }
+    vec![route(plan_hubs), route(plan_cluster), route(start), route(list), route(show), route(cancel)]
 }
 
-/// Starts a task that plans and previews the restore of task hubs.
-#[route(
-    post, path = "/api/v1/restore-plans/hubs",
-    tag = "backup", operation_id = "planRestore",
-    request_body = RestoreRequest,
-    responses((status = 202, body = BackupTask))
-)]
-async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) -> Started {
-    app.allow(Action::Recover, Resource::Node)?;
+async fn plan_hubs(app: App, PlanRestore { body: request }: PlanRestore) -> Started {
     let hubs = targets(request.hubs, &selector(&app, "", &request.source)?)
         .map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
     // Every restore begins with a plan, so this refusal is the one to audit.
@@ -68,7 +49,7 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
         purpose: if request.rehearsal { Purpose::Rehearsal } else { Purpose::Hub },
         by: app.caller()?.name().to_owned(),
     };
-    tasks::start(&app, |service, meter| async move { Ok(service.review_hubs(request, meter).await?) })
+    tasks::start(&app, |service, meter| async move { Ok(service.planner.review_hubs(request, meter).await?) })
 }
 
 fn targets(hubs: Vec<RestoreTarget>, source: &Selector) -> Result<Vec<(Selector, Target)>, String> {
@@ -99,56 +80,36 @@ fn targets(hubs: Vec<RestoreTarget>, source: &Selector) -> Result<Vec<(Selector,
     hubs.into_iter().map(target).collect()
 }
 
-/// Starts a task that plans the restore of a cluster.
-#[route(
-    post, path = "/api/v1/restore-plans/cluster",
-    tag = "backup", operation_id = "planClusterRestore",
-    request_body = ClusterRestoreRequest,
-    responses((status = 202, body = BackupTask))
-)]
-async fn plan_cluster(State(app): State<App>, Json(request): Json<ClusterRestoreRequest>) -> Started {
-    let ClusterRestoreRequest { from, at, cluster, skip, with_credentials, rehearsal } = request;
-    app.allow(Action::Recover, Resource::Node)?;
-    if with_credentials {
+async fn plan_cluster(app: App, PlanClusterRestore { body: request }: PlanClusterRestore) -> Started {
+    if request.with_credentials && request.without_credentials {
+        return Err(Problem::new(
+            &codes::BODY_INVALID,
+            "with_credentials and without_credentials exclude each other",
+        ));
+    }
+    if request.with_credentials {
         app.allow(Action::Secure, Resource::Node)?;
     }
-    let request = ClusterRequest {
-        from,
-        cluster,
-        at: restore_time(at.as_deref(), app.api.wall())?,
-        skip,
-        with_credentials,
-        purpose: if rehearsal { Purpose::Rehearsal } else { Purpose::Cluster },
-    };
-    tasks::start(&app, |service, _| async move { Ok(service.review_cluster(&request).await?) })
+    let at = restore_time(request.at.as_deref(), app.api.wall())?;
+    tasks::start(&app, |service, _| async move { Ok(service.planner.review_cluster(&request, at).await?) })
 }
 
-/// Starts exactly the restores of a plan.
-///
-/// They are stored in the catalog, and continue without the caller and across node restarts.
-#[route(
-    post, path = "/api/v1/restores",
-    tag = "backup", operation_id = "startRestores",
-    request_body = StartRestores,
-    responses((status = 200, body = RestoreList))
-)]
 async fn start(
-    State(app): State<App>,
-    Json(request): Json<StartRestores>,
-) -> Result<JsonBody<RestoreList>, Problem> {
-    app.allow(Action::Recover, Resource::Node)?;
+    app: App,
+    ApplyRestorePlan { body: request }: ApplyRestorePlan,
+) -> Result<RestoreList, Problem> {
     let (service, caller) = (app.backup()?, app.caller()?);
-    let (_, output) = service.tasks().poll(&request.plan, caller.name()).await?;
+    let (_, output) = service.tasks.poll(&request.plan, caller.name()).await?;
     let jobs = match output.as_ref().and_then(|it| it.prepared.as_ref()) {
         Some(Prepared::Hubs(plans)) => {
             let discard_later_writes = request.discard_later_writes == Some(true);
-            Box::pin(service.begin_restores(plans, discard_later_writes, caller.name())).await?
+            Box::pin(service.restores.begin_restores(plans, discard_later_writes, caller.name())).await?
         }
         Some(Prepared::Cluster(plan)) => {
-            if !plan.snapshot.credentials.is_empty() {
+            if !plan.snapshot.credentials.is_empty() && plan.authentic_at.is_none() {
                 app.allow(Action::Secure, Resource::Node)?;
             }
-            let begun = Box::pin(service.begin_cluster_restore(plan, caller.name())).await;
+            let begun = Box::pin(service.restores.begin_cluster_restore(plan, caller.name())).await;
             begun.map_err(|error| Problem::from(error).after_change())?
         }
         None => {
@@ -158,49 +119,26 @@ async fn start(
             ));
         }
     };
-    Ok(JsonBody(RestoreList { schema: SCHEMA, restores: app.backup()?.report_restores(&jobs).await }))
+    Ok(RestoreList { schema: SCHEMA, restores: app.backup()?.restores.report_restores(&jobs).await })
 }
 
-/// Lists running restores and the receipts of recent ones.
-#[route(
-    get, path = "/api/v1/restores",
-    tag = "backup", operation_id = "listRestores",
-    responses((status = 200, body = RestoreList))
-)]
-async fn list(State(app): State<App>) -> Result<JsonBody<RestoreList>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
+async fn list(app: App, _: ListRestores) -> Result<RestoreList, Problem> {
     let jobs = app.node()?.catalog().backups().await?.restores;
-    Ok(JsonBody(RestoreList { schema: SCHEMA, restores: app.backup()?.report_restores(&jobs).await }))
+    Ok(RestoreList { schema: SCHEMA, restores: app.backup()?.restores.report_restores(&jobs).await })
 }
 
-/// Returns a running restore or its receipt.
-#[route(
-    get, path = "/api/v1/restores/{number}",
-    tag = "backup", operation_id = "showRestore",
-    params(("number" = u32, Path)),
-    responses((status = 200, body = Restore))
-)]
-async fn show(State(app): State<App>, NumberPath(id): NumberPath) -> Result<JsonBody<Restore>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
-    find(&app, id).await.map(JsonBody)
+async fn show(app: App, ShowRestore { number: id }: ShowRestore) -> Result<Restore, Problem> {
+    find(&app, id).await
 }
 
-/// Cancels a restore that has not created its hub yet.
-#[route(
-    post, path = "/api/v1/restores/{number}/cancel",
-    tag = "backup", operation_id = "cancelRestore",
-    params(("number" = u32, Path)),
-    responses((status = 200, body = Restore))
-)]
-async fn cancel(State(app): State<App>, NumberPath(id): NumberPath) -> Result<JsonBody<Restore>, Problem> {
-    app.allow(Action::Recover, Resource::Node)?;
-    app.backup()?.cancel_restore(find(&app, id).await?.id, app.caller()?.name()).await?;
-    find(&app, id).await.map(JsonBody).map_err(Problem::after_change)
+async fn cancel(app: App, CancelRestore { number: id }: CancelRestore) -> Result<Restore, Problem> {
+    app.backup()?.restores.cancel_restore(find(&app, id).await?.id, app.caller()?.name()).await?;
+    find(&app, id).await.map_err(Problem::after_change)
 }
 
-async fn find(app: &App, id: u64) -> Result<Restore, Problem> {
+async fn find(app: &App, id: u32) -> Result<Restore, Problem> {
     let mut jobs = app.node()?.catalog().backups().await?.restores;
-    jobs.retain(|job| u64::from(job.id) == id);
-    let found = app.backup()?.report_restores(&jobs).await.pop();
+    jobs.retain(|job| job.id == id);
+    let found = app.backup()?.restores.report_restores(&jobs).await.pop();
     found.ok_or_else(|| Problem::new(&codes::RESTORE_NOT_FOUND, format!("there is no restore {id}")))
 }

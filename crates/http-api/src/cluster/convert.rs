@@ -108,6 +108,8 @@ pub(super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
         | Refusal::PlanOutdated
         | Refusal::NeedsApproval
         | Refusal::Linked
+        | Refusal::BackupMissing
+        | Refusal::BackupRequired
         | Refusal::ApprovedBySelf => barred(refusal),
     };
     Err(Problem::new(code, refusal.to_string()))

@@ -1,33 +1,29 @@
 //! Handlers for cluster health and watchdog reports. `operations::admin::health` evaluates them.
 
-use api::{ClusterHealth, HealthQuery, HealthReportQuery, HealthState, NewHealthReport};
-use axum::Json as JsonBody;
-use axum::extract::State;
-use engine::catalog::health::{self, About, Health, Kind, Policy, Report, SOURCE_OWN};
+use api::{ClusterHealth, HealthQuery, HealthReportQuery, HealthState, ShowHealth};
+use engine::catalog::health::{self, Health, Kind, Policy, Report, ReportKey, SOURCE_OWN};
 use engine::catalog::{Command, Refusal, Reply};
 use engine::id::PartitionId;
 use futures_util::future::OptionFuture;
-use http::StatusCode;
-use node::catalog::layout::{Layout, VotersOf};
+use node::catalog::layout::Layout;
+use node::replicas::inspector::VotersOf;
 use operations::admin::convert::parse_span;
 use operations::admin::diagnosis::findings;
 use operations::admin::health::{HealthInputs, evaluate_health, of_duplicate};
 use operations::admin::lookup::{find_hub, find_node};
-use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use crate::App;
-use crate::extract::{Json, Params};
-use crate::permits::Need;
+use crate::adapter::route;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 fn parse_tolerances(query: &HealthQuery) -> Result<Policy, Problem> {
     if query.unhealthy_nodes.max(query.unhealthy_hubs).max(query.unhealthy_partitions) > 100 {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "a percentage must be 0 to 100"));
     }
     Ok(Policy {
-        warning_is_error: query.warning_is_error,
+        warning_is_error: query.warning_is_error || query.production,
         nodes_percent: query.unhealthy_nodes,
         hubs_percent: query.unhealthy_hubs,
         partitions_percent: query.unhealthy_partitions,
@@ -35,30 +31,15 @@ fn parse_tolerances(query: &HealthQuery) -> Result<Policy, Problem> {
 }
 
 pub(crate) fn routes() -> Vec<Route> {
-    declare_routes! {
-        show => Need::Node(Action::Read),
-        report => Need::Node(Action::Administer),
-        withdraw => Need::Node(Action::Administer),
-    }
+    vec![route(show), route(report), route(withdraw)]
 }
 
-/// Returns the health of the cluster and its components.
-///
-/// Any node responds, even without quorum.
-#[route(
-    get, path = "/api/v1/health",
-    tag = "cluster", operation_id = "showHealth",
-    params(HealthQuery),
-    responses((status = 200, body = ClusterHealth))
-)]
-async fn show(
-    State(app): State<App>,
-    Params(policy): Params<HealthQuery>,
-) -> Result<JsonBody<ClusterHealth>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
+async fn show(app: App, ShowHealth { query: policy }: ShowHealth) -> Result<ClusterHealth, Problem> {
+    let is_production =
+        policy.production || policy.warning_is_error && !app.api.addresses().guarded.is_empty();
     let policy = parse_tolerances(&policy)?;
     let diagnosed = OptionFuture::from(app.node().ok().map(|node| findings::health(node)));
-    let work = OptionFuture::from(app.node().ok().map(|node| Box::pin(node.diagnose_work())));
+    let work = OptionFuture::from(app.node().ok().map(|node| Box::pin(node.reports().diagnose_work())));
     let services =
         OptionFuture::from(app.node().ok().map(|node| Box::pin(operations::hosting::health(node))));
     let (services, layout_result, reports, locks, diagnosis, work) = tokio::join!(
@@ -70,9 +51,14 @@ async fn show(
         work
     );
     if let Some(health) = app.node().ok().and_then(|node| of_duplicate(node)) {
-        return Ok(JsonBody(health));
+        return Ok(health);
     }
     let (layout, received_at) = layout_result?;
+    // Without the catalog, health is an error anyway.
+    let missing = match is_production && received_at.is_none() {
+        true => Some(Box::pin(operations::admin::production::findings(app.node()?)).await?),
+        false => None,
+    };
     let (locks, leases) = (locks?, app.api.cached_leases()?);
     let (node, node_findings) = app.api.findings()?;
     let inputs = HealthInputs {
@@ -84,12 +70,12 @@ async fn show(
         work: work.unwrap_or_default(),
         node,
         node_findings,
-        diagnosis: diagnosis.into_iter().chain(services).flatten().collect(),
+        diagnosis: diagnosis.into_iter().chain(services).chain(missing).flatten().collect(),
     };
-    Ok(JsonBody(evaluate_health(inputs, policy, app.api.now())))
+    Ok(evaluate_health(inputs, policy, app.api.now()))
 }
 
-fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, Problem> {
+fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<ReportKey, Problem> {
     let HealthReportQuery { subject, source, property } = query;
     if source.eq_ignore_ascii_case(SOURCE_OWN) {
         return Err(Problem::new(
@@ -113,32 +99,20 @@ fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, 
         }
         _ => return Err(none()),
     };
-    Ok(About { subject: kind.into(), source, property })
+    Ok(ReportKey { subject: kind.into(), source, property })
 }
 
-/// Stores a health report.
-///
-/// It replaces the report with the same subject, source and property.
-#[route(
-    put, path = "/api/v1/health/report",
-    tag = "cluster", operation_id = "reportHealth",
-    params(HealthReportQuery),
-    request_body = NewHealthReport,
-    responses((status = 204, description = "Stored"))
-)]
 async fn report(
-    State(app): State<App>,
-    Params(name): Params<HealthReportQuery>,
-    Json(new): Json<NewHealthReport>,
-) -> Result<StatusCode, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
+    app: App,
+    api::ReportHealth { query: name, body: new }: api::ReportHealth,
+) -> Result<(), Problem> {
     let health = match new.health {
         HealthState::Ok => Health::Ok,
         HealthState::Warning => Health::Warning,
         HealthState::Error => Health::Error,
     };
     let report = Report {
-        about: parse_report_key(name, &app.node()?.layout().await?)?,
+        key: parse_report_key(name, &app.node()?.layouts().read().await?)?,
         health: health.into(),
         description: new.description,
         ttl_seconds: parse_span("ttl", &new.ttl, health::TTL_MAX)?.as_secs(),
@@ -149,24 +123,13 @@ async fn report(
     change(&app, Command::ReportHealth(report)).await
 }
 
-/// Withdraws a health report.
-#[route(
-    delete, path = "/api/v1/health/report",
-    tag = "cluster", operation_id = "withdrawReport",
-    params(HealthReportQuery),
-    responses((status = 204, description = "Withdrawn"))
-)]
-async fn withdraw(
-    State(app): State<App>,
-    Params(name): Params<HealthReportQuery>,
-) -> Result<StatusCode, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    change(&app, Command::WithdrawReport(parse_report_key(name, &app.node()?.layout().await?)?)).await
+async fn withdraw(app: App, api::WithdrawReport { query: name }: api::WithdrawReport) -> Result<(), Problem> {
+    change(&app, Command::WithdrawReport(parse_report_key(name, &app.node()?.layouts().read().await?)?)).await
 }
 
-async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
+async fn change(app: &App, command: Command) -> Result<(), Problem> {
     let Reply::Refused(refusal) = app.node()?.catalog().propose(command).await? else {
-        return Ok(StatusCode::NO_CONTENT);
+        return Ok(());
     };
     if refusal == Refusal::NotFound {
         return Err(Problem::new(&codes::REPORT_NOT_FOUND, "there is no such partition, or no such report"));

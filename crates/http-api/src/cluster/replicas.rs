@@ -3,68 +3,36 @@
 //! They update the desired placement. The partition leader changes membership and never drops a replica that
 //! is still needed. Automatic placement may move the replicas again.
 
-use api::{AddReplicaQuery, Partition, RebuildReplicaQuery};
-use axum::Json as JsonBody;
-use axum::extract::State;
-use engine::catalog::AdminOp;
+use api::{AddReplicaQuery, Partition, RebuildReplica, RebuildReplicaQuery};
 use engine::catalog::{Command, PlaceReplicas, Reply};
 use node::catalog::access::audited;
-use node::catalog::layout::VotersOf;
+use node::replicas::inspector::VotersOf;
 use operations::admin::replicas;
-use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
-use super::routes::{PartitionPath, partition};
+use super::routes::partition;
 use crate::App;
-use crate::extract::Params;
-use crate::permits::Need;
+use crate::adapter::route;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
-    declare_routes! {
-        add => Need::Hub(Action::Administer),
-        rebuild => Need::Hub(Action::Administer),
-    }
+    vec![route(add), route(rebuild)]
 }
 
-/// Adds a replica to a partition.
-///
-/// At the target count, it must replace another.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/partitions/{partition}/add-replica",
-    tag = "cluster", operation_id = "addReplica",
-    params(("hub" = String, Path), ("partition" = u32, Path), AddReplicaQuery),
-    responses((status = 200, body = Partition))
-)]
 async fn add(
-    State(app): State<App>,
-    PartitionPath(hub, number): PartitionPath,
-    Params(AddReplicaQuery { on, instead_of, dry_run }): Params<AddReplicaQuery>,
-) -> Result<JsonBody<Partition>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    app: App,
+    api::AddReplica { hub, partition: number, query: AddReplicaQuery { on, instead_of, dry_run } }: api::AddReplica,
+) -> Result<Partition, Problem> {
     let layout = app.api.layout_with(VotersOf::Hub(hub.clone())).await?;
-    // Checked here because the catalog cannot distinguish this from an automatic move.
-    app.check_lock(AdminOp::AddReplica, &format!("{hub}/{number}"), dry_run).await?;
     let command = replicas::plan_add(&layout, &hub, number, &on, instead_of.as_deref())?;
     place(app, (hub, number), command, dry_run).await
 }
 
-/// Rebuilds a replica from the others.
-///
-/// The new replica may be placed on a different node.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/partitions/{partition}/rebuild",
-    tag = "cluster", operation_id = "rebuildReplica",
-    params(("hub" = String, Path), ("partition" = u32, Path), RebuildReplicaQuery),
-    responses((status = 200, body = Partition))
-)]
 async fn rebuild(
-    State(app): State<App>,
-    PartitionPath(hub, number): PartitionPath,
-    Params(RebuildReplicaQuery { on, dry_run }): Params<RebuildReplicaQuery>,
-) -> Result<JsonBody<Partition>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    app: App,
+    RebuildReplica { hub, partition: number, query: RebuildReplicaQuery { on, dry_run } }: RebuildReplica,
+) -> Result<Partition, Problem> {
     let layout = app.api.layout_with(VotersOf::Hub(hub.clone())).await?;
     let command = replicas::plan_rebuild(&layout, &hub, number, &on)?;
     place(app, (hub, number), command, dry_run).await
@@ -75,13 +43,13 @@ async fn place(
     (hub, number): (String, u32),
     command: PlaceReplicas,
     dry_run: bool,
-) -> Result<JsonBody<Partition>, Problem> {
+) -> Result<Partition, Problem> {
     if dry_run {
-        return partition(State(app), PartitionPath(hub, number)).await;
+        return partition(app, api::ShowPartition { hub, partition: number }).await;
     }
     let command = audited(app.caller()?.name(), Command::PlaceReplicas(command));
     if let Reply::Refused(refusal) = app.api.change_access(command).await? {
         return Err(Problem::new(&codes::REPLICAS_STAY, refusal.to_string()));
     }
-    partition(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)
+    partition(app, api::ShowPartition { hub, partition: number }).await.map_err(Problem::after_change)
 }

@@ -3,22 +3,20 @@
 //! The response comes from this node's routing state, so it adds no catalog load and works without the
 //! catalog. A caller that finds it stale sets `not_at` to force a refresh.
 
-use api::{ResolveQuery, ResolvedPartitions, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{ResolvePartitions, ResolveQuery, ResolvedPartitions, SCHEMA};
 use engine::catalog::HubView;
 use engine::id::{EntityId, PartitionId};
-use node::catalog::layout::{Layout, VotersOf};
+use node::catalog::layout::Layout;
+use node::replicas::inspector::VotersOf;
 use operations::admin::lookup::{find_hub, find_node};
-use runtime::auth::{Action, Resource};
 use runtime::observe::{codes, rfc3339};
 
 use super::convert;
 use crate::App;
-use crate::extract::{HubPath, Params, parse_id};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::parse_id;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<PartitionId>, Problem> {
     let mut selected: Vec<PartitionId> = match query.name.as_deref() {
@@ -38,28 +36,17 @@ fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<Partit
 }
 
 pub(crate) fn routes() -> Vec<Route> {
-    declare_routes! {
-        resolve => Need::Hub(Action::Read),
-    }
+    vec![route(resolve)]
 }
 
-/// Locates the replicas and leader of a partition or name.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/resolve",
-    tag = "cluster", operation_id = "resolve",
-    params(("hub" = String, Path), ResolveQuery),
-    responses((status = 200, body = ResolvedPartitions))
-)]
 async fn resolve(
-    State(app): State<App>,
-    HubPath(name): HubPath,
-    Params(query): Params<ResolveQuery>,
-) -> Result<JsonBody<ResolvedPartitions>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&name))?;
+    app: App,
+    ResolvePartitions { hub: name, query }: ResolvePartitions,
+) -> Result<ResolvedPartitions, Problem> {
     let mut layout = match app.api.last_known_layout().filter(|layout| find_hub(layout, &name).is_ok()) {
         Some(layout) => layout,
         // The hub may be new. Only the catalog can confirm that it does not exist.
-        None => app.node()?.layout().await?,
+        None => app.node()?.layouts().read().await?,
     };
     let hub = find_hub(&layout, &name)?;
     let (id, selected) = (hub.id, selected_partitions(&query, hub)?);
@@ -73,9 +60,5 @@ async fn resolve(
     }
     let placements = selected.into_iter().filter_map(|partition| layout.placement(id, partition));
     let partitions = placements.map(|placement| convert::partition(placement, &layout)).collect();
-    Ok(JsonBody(ResolvedPartitions {
-        schema: SCHEMA,
-        partitions,
-        as_of: rfc3339::since_1970(layout.heard_at),
-    }))
+    Ok(ResolvedPartitions { schema: SCHEMA, partitions, as_of: rfc3339::since_1970(layout.heard_at) })
 }

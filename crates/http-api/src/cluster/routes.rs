@@ -1,129 +1,75 @@
 //! Handlers for nodes, partitions and the fault-tolerance report.
 
+use std::time::Duration;
+
 use api::{
-    ClusterNode, ClusterNodeList, ClusterPlan, DrainQuery, MoveLeaderQuery, Partition, PartitionList,
-    RemoveNodeQuery, SCHEMA,
+    ClusterNode, ClusterNodeList, ClusterPartitions, ClusterPlan, ListAllPartitions, ListNodes,
+    ListPartitions, MoveLeaderQuery, Partition, PartitionList, RemoveNodeQuery, ResumeNode, SCHEMA,
+    ShowClusterPlan, ShowNode, ShowPartition,
 };
-use axum::Json as JsonBody;
-use axum::extract::{FromRequestParts, State};
 use engine::catalog::placement::loads;
-use engine::catalog::{AdminOp, Command, NodeState, Refusal, RemoveNode, Reply, SetNodeState};
+use engine::catalog::{AdminOp, Command, HubView, NodeState, Refusal, RemoveNode, Reply, SetNodeState};
 use engine::id::{HubId, NodeId, PartitionId};
-use http::request::Parts;
 use node::catalog::access::audited;
-use node::catalog::layout::{Layout, VotersOf};
+use node::catalog::layout::Layout;
 use node::leases::status::LeaseStatus;
+use node::replicas::inspector::VotersOf;
 use operations::admin::lookup::{find_hub, find_node};
-use operations::admin::{AdminError, nodes, replicas, tolerance};
+use operations::admin::{AdminError, nodes, replicas};
 use operations::hosting;
-use runtime::auth::{Action, Resource};
+use operations::prediction::{Facts, tolerance};
 use runtime::observe::{codes, rfc3339};
 
 use super::convert;
 use crate::App;
-use crate::extract::{HubPath, Params, path_values};
-use crate::permits::Need;
+use crate::adapter::{Call, route};
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
-/// First cluster version in which a drain is conditional on the catalog version it was checked at.
-const DRAIN_VERSION_SINCE: u32 = 3;
 /// Attempts to check and apply a change that races with other changes.
 pub(super) const ATTEMPTS_MAX: usize = 5;
 
-/// `{node}` of a path: a number or a name.
-#[derive(Debug)]
-pub(crate) struct NodePath(pub(super) String);
-
-impl<S: Send + Sync> FromRequestParts<S> for NodePath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        Ok(Self(path_values(parts, state).await?.remove("node").unwrap_or_default()))
-    }
-}
-
-/// `{hub}` and `{partition}` of a path.
-#[derive(Debug)]
-pub(crate) struct PartitionPath(pub(super) String, pub(super) u32);
-
-impl<S: Send + Sync> FromRequestParts<S> for PartitionPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let mut values = path_values(parts, state).await?;
-        let number = values.remove("partition").unwrap_or_default().parse();
-        let number =
-            number.map_err(|_| Problem::new(&codes::PARAMETER_INVALID, "partition is not a number"))?;
-        Ok(Self(values.remove("hub").unwrap_or_default(), number))
-    }
-}
-
 pub(crate) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Node(Action::Read),
-        show => Need::Node(Action::Read),
-        drain => Need::Node(Action::Administer),
-        resume => Need::Node(Action::Administer),
-        remove => Need::Node(Action::Administer),
-        partitions => Need::Hub(Action::Read),
-        partition => Need::Hub(Action::Read),
-        move_leader => Need::Hub(Action::Administer),
-        plan => Need::Node(Action::Read),
-    }
+    vec![
+        route(list),
+        route(show),
+        route(drain),
+        route(resume),
+        route(remove),
+        route(partitions),
+        route(all_partitions),
+        route(partition),
+        route(move_leader),
+        route(plan),
+    ]
 }
 
-/// Lists the nodes of the cluster.
-#[route(
-    get, path = "/api/v1/nodes",
-    tag = "cluster", operation_id = "listNodes",
-    responses((status = 200, body = ClusterNodeList))
-)]
-async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
+async fn list(app: App, _: ListNodes) -> Result<ClusterNodeList, Problem> {
     let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
     let loads = loads(&layout.placements);
     let nodes = layout.nodes.iter().map(|node| convert::node(node, &layout, &loads)).collect();
     let cached_at = cached_at.map(rfc3339::since_1970);
-    Ok(JsonBody(ClusterNodeList { schema: SCHEMA, nodes, cached_at }))
+    Ok(ClusterNodeList { schema: SCHEMA, nodes, cached_at })
 }
 
-/// Returns a node by ID or name.
-#[route(
-    get, path = "/api/v1/nodes/{node}",
-    tag = "cluster", operation_id = "showNode",
-    params(("node" = String, Path)),
-    responses((status = 200, body = ClusterNode))
-)]
-async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
+async fn show(app: App, ShowNode { node }: ShowNode) -> Result<ClusterNode, Problem> {
     let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
     let found = convert::node(find_node(&layout, &node)?, &layout, &loads(&layout.placements));
-    Ok(JsonBody(ClusterNode { cached_at: cached_at.map(rfc3339::since_1970), ..found }))
+    Ok(ClusterNode { cached_at: cached_at.map(rfc3339::since_1970), ..found })
 }
 
-/// Drains a node.
-///
-/// It receives no new replicas or service instances, and its existing ones move away.
-#[route(
-    post, path = "/api/v1/nodes/{node}/drain",
-    tag = "cluster", operation_id = "drainNode",
-    params(("node" = String, Path), DrainQuery),
-    responses((status = 200, body = ClusterNode))
-)]
 async fn drain(
-    State(app): State<App>,
-    NodePath(node): NodePath,
-    Params(draining): Params<DrainQuery>,
-) -> Result<JsonBody<ClusterNode>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
+    app: App,
+    api::DrainNode { node, query: draining }: api::DrainNode,
+    call: Call,
+) -> Result<ClusterNode, Problem> {
     for _ in 0..ATTEMPTS_MAX {
-        let layout = app.node()?.layout().await?;
+        let layout = app.node()?.layouts().read().await?;
         let found = find_node(&layout, &node)?;
         // A draining node was already checked, forced or planned.
         let is_draining = found.state == NodeState::Draining;
         if !is_draining {
-            app.check_lock(AdminOp::DrainNode, &found.id.to_string(), draining.dry_run).await?;
+            call.check_lock(&found.id.to_string()).await?;
             if !draining.force {
                 nodes::check_drain_safe(&layout, found).map_err(AdminError::from)?;
                 if let Some(why) =
@@ -134,18 +80,13 @@ async fn drain(
             }
         }
         if draining.dry_run || is_draining {
-            return Ok(JsonBody(convert::node(found, &layout, &loads(&layout.placements))));
+            return Ok(convert::node(found, &layout, &loads(&layout.placements)));
         }
         // A concurrent drain could take away the capacity that the check relied on.
-        let is_judged = !draining.force && layout.cluster_settings.cluster_version() >= DRAIN_VERSION_SINCE;
-        let version = is_judged.then_some(layout.cluster_settings.version);
+        let version = (!draining.force).then_some(layout.cluster_settings.version);
         let reply = set(&app, found.id, NodeState::Draining, version).await?;
         if reply != Reply::Refused(Refusal::PlanOutdated) {
-            return Ok(JsonBody(convert::node(
-                &convert::changed(reply)?,
-                &layout,
-                &loads(&layout.placements),
-            )));
+            return Ok(convert::node(&convert::changed(reply)?, &layout, &loads(&layout.placements)));
         }
     }
     Err(Problem::new(
@@ -154,18 +95,10 @@ async fn drain(
     ))
 }
 
-/// Lets a drained node accept replicas again.
-#[route(
-    post, path = "/api/v1/nodes/{node}/resume",
-    tag = "cluster", operation_id = "resumeNode",
-    params(("node" = String, Path)),
-    responses((status = 200, body = ClusterNode))
-)]
-async fn resume(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.node()?.layout().await?;
+async fn resume(app: App, ResumeNode { node }: ResumeNode) -> Result<ClusterNode, Problem> {
+    let layout = app.node()?.layouts().read().await?;
     let reply = set(&app, find_node(&layout, &node)?.id, NodeState::Active, None).await?;
-    Ok(JsonBody(convert::node(&convert::changed(reply)?, &layout, &loads(&layout.placements))))
+    Ok(convert::node(&convert::changed(reply)?, &layout, &loads(&layout.placements)))
 }
 
 pub(super) async fn set(
@@ -178,26 +111,15 @@ pub(super) async fn set(
     Ok(app.node()?.catalog().propose(audited(app.caller()?.name(), command)).await?)
 }
 
-/// Permanently removes a node.
-///
-/// It must host no replica and be no partition's voter.
-#[route(
-    delete, path = "/api/v1/nodes/{node}",
-    tag = "cluster", operation_id = "removeNode",
-    params(("node" = String, Path), RemoveNodeQuery),
-    responses((status = 200, body = ClusterNode))
-)]
 async fn remove(
-    State(app): State<App>,
-    NodePath(node): NodePath,
-    Params(RemoveNodeQuery { force }): Params<RemoveNodeQuery>,
-) -> Result<JsonBody<ClusterNode>, Problem> {
-    app.allow(Action::Administer, Resource::Node)?;
+    app: App,
+    api::RemoveNode { node, query: RemoveNodeQuery { force } }: api::RemoveNode,
+) -> Result<ClusterNode, Problem> {
     let layout = app.api.layout_with(VotersOf::All).await?;
     let found = find_node(&layout, &node)?;
     nodes::check_removal_safe(&layout, found, force).map_err(AdminError::from)?;
     if !force {
-        app.backup()?.check_standby_copies(found.id).await?;
+        app.backup()?.links.remover.check_standby_copies(found.id).await?;
         Box::pin(hosting::check_removal(app.node()?, found)).await?;
     }
     if nodes::check_removal_safe(&layout, found, false).is_err() {
@@ -206,61 +128,40 @@ async fn remove(
     let command = Command::RemoveNode(RemoveNode { node: found.id.0 });
     let removed =
         convert::changed(app.node()?.catalog().propose(audited(app.caller()?.name(), command)).await?)?;
-    Ok(JsonBody(convert::node(&removed, &layout, &loads(&layout.placements))))
+    Ok(convert::node(&removed, &layout, &loads(&layout.placements)))
 }
 
-/// Lists a task hub's partitions and their replicas.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/partitions",
-    tag = "cluster", operation_id = "listPartitions",
-    params(("hub" = String, Path)),
-    responses((status = 200, body = PartitionList))
-)]
-async fn partitions(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-) -> Result<JsonBody<PartitionList>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
+async fn partitions(app: App, ListPartitions { hub }: ListPartitions) -> Result<PartitionList, Problem> {
     let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
-    let (partitions, cached_at) = (of_hub(&layout, &hub)?, cached_at.map(rfc3339::since_1970));
-    Ok(JsonBody(PartitionList { schema: SCHEMA, hub, partitions, cached_at }))
+    Ok(of_hub(&layout, find_hub(&layout, &hub)?, cached_at))
 }
 
-/// Returns a partition and its replicas.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/partitions/{partition}",
-    tag = "cluster", operation_id = "showPartition",
-    params(("hub" = String, Path), ("partition" = u32, Path)),
-    responses((status = 200, body = Partition))
-)]
+async fn all_partitions(app: App, _: ListAllPartitions) -> Result<ClusterPartitions, Problem> {
+    let (layout, cached_at) = app.api.layout_or_cached(VotersOf::All).await?;
+    let active = layout.hubs.iter().filter(|hub| hub.deleted.is_none());
+    Ok(ClusterPartitions {
+        schema: SCHEMA,
+        hubs: active.map(|hub| of_hub(&layout, hub, cached_at)).collect(),
+    })
+}
+
 pub(super) async fn partition(
-    State(app): State<App>,
-    PartitionPath(hub, number): PartitionPath,
-) -> Result<JsonBody<Partition>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
+    app: App,
+    ShowPartition { hub, partition: number }: ShowPartition,
+) -> Result<Partition, Problem> {
     let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
-    let cached_at = cached_at.map(rfc3339::since_1970);
-    let found = of_hub(&layout, &hub)?.into_iter().find(|partition| partition.partition == number);
-    found.map(|found| JsonBody(Partition { cached_at, ..found })).ok_or_else(|| {
+    let PartitionList { partitions, cached_at, .. } = of_hub(&layout, find_hub(&layout, &hub)?, cached_at);
+    let found = partitions.into_iter().find(|partition| partition.partition == number);
+    found.map(|found| Partition { cached_at, ..found }).ok_or_else(|| {
         Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"))
     })
 }
 
-/// Transfers leadership of a partition.
-///
-/// Leader balancing resumes after ten minutes.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/partitions/{partition}/move-leader",
-    tag = "cluster", operation_id = "moveLeader",
-    params(("hub" = String, Path), ("partition" = u32, Path), MoveLeaderQuery),
-    responses((status = 200, body = Partition))
-)]
 async fn move_leader(
-    State(app): State<App>,
-    PartitionPath(hub, number): PartitionPath,
-    Params(MoveLeaderQuery { to }): Params<MoveLeaderQuery>,
-) -> Result<JsonBody<Partition>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    app: App,
+    api::MoveLeader { hub, partition: number, query: MoveLeaderQuery { to } }: api::MoveLeader,
+    call: Call,
+) -> Result<Partition, Problem> {
     let LeaseStatus { lease, layout, .. } = app.api.read_lease_status(hub.clone()).await?;
     let group = (HubId(lease.hub), PartitionId(number));
     let none = || Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"));
@@ -270,32 +171,31 @@ async fn move_leader(
     if let Some(why) = replicas::cannot_lead(&layout, placement, node, &lease) {
         return Err(stays(why));
     }
-    app.note(AdminOp::MoveLeader, &hub, format!("partition {number} to {}", node.name)).await?;
-    let has_moved = app.node()?.move_leader(group, node.id).await;
+    call.audit(&hub, format!("partition {number} to {}", node.name)).await?;
+    let has_moved = app.node()?.balancer().move_leader(group, node.id).await;
     let outcome = if has_moved { AdminOp::LeaderMoved } else { AdminOp::LeaderStayed };
     app.note(outcome, &hub, format!("partition {number}")).await.map_err(Problem::after_change)?;
     if !has_moved {
         let why = format!("{} did not become the leader: it is too far behind or unreachable", node.name);
         return Err(stays(why));
     }
-    partition(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)
+    partition(app, ShowPartition { hub, partition: number }).await.map_err(Problem::after_change)
 }
 
-fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
-    let hub = find_hub(layout, name)?;
-    let placements = layout.placements.iter().filter(|placement| placement.hub == hub.id);
-    Ok(placements.map(|placement| convert::partition(placement, layout)).collect())
+fn of_hub(layout: &Layout, hub: &HubView, cached_at: Option<Duration>) -> PartitionList {
+    PartitionList {
+        schema: SCHEMA,
+        hub: hub.name.clone(),
+        partitions: layout.placements_of(hub.id).iter().map(|it| convert::partition(it, layout)).collect(),
+        cached_at: cached_at.map(rfc3339::since_1970),
+    }
 }
 
-/// Returns the cluster's fault tolerance and next replica moves.
-#[route(
-    get, path = "/api/v1/cluster/plan",
-    tag = "cluster", operation_id = "showClusterPlan",
-    responses((status = 200, body = ClusterPlan))
-)]
-async fn plan(State(app): State<App>) -> Result<JsonBody<ClusterPlan>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
+async fn plan(app: App, ShowClusterPlan { query }: ShowClusterPlan) -> Result<ClusterPlan, Problem> {
     let (layout, cached_at) = app.api.layout_or_cached(VotersOf::All).await?;
-    let plan = tolerance::plan(&layout);
-    Ok(JsonBody(ClusterPlan { cached_at: cached_at.map(rfc3339::since_1970), ..plan }))
+    let named = |names: String| names.split(',').map(|it| Ok(find_node(&layout, it.trim())?.id)).collect();
+    let lost: Option<Result<_, Problem>> = query.lose.map(named);
+    let (lost, facts) = (lost.transpose()?, Facts::gather(app.node()?, &layout, None).await);
+    let plan = tolerance::plan(&layout, &facts, lost.as_ref());
+    Ok(ClusterPlan { cached_at: cached_at.map(rfc3339::since_1970), ..plan })
 }

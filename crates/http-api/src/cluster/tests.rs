@@ -1,6 +1,6 @@
 //! Tests node and placement routes on a node, and their checks on layouts that are hard to hold still.
 
-use engine::catalog::placement::Absence;
+use engine::catalog::placement::UnresponsiveNode;
 use engine::catalog::{NodeState, NodeView, Refusal, Reply, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
@@ -9,7 +9,8 @@ use node::testing::cluster::{Net, three, until};
 use node::testing::layout::layout;
 use operations::admin::health::{HealthInputs, evaluate_health};
 use operations::admin::lookup::find_node;
-use operations::admin::{nodes, replicas, tolerance};
+use operations::admin::{nodes, replicas};
+use operations::prediction::tolerance;
 use serde_json::{Value, json};
 
 use crate::tests::Api;
@@ -40,6 +41,10 @@ fn health_of(layout: Layout, subject: &str) -> Value {
     health["subjects"].as_array().unwrap().iter().find(|it| it["subject"] == subject).unwrap().clone()
 }
 
+fn plan_of(layout: &Layout) -> api::ClusterPlan {
+    tolerance::plan(layout, &operations::prediction::Facts::default(), None)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_are_found_by_number_and_by_name() {
     let api = Api::with_three_nodes().await;
@@ -61,7 +66,7 @@ async fn node_without_a_quorum_is_unready_and_lists_its_cached_layout() {
     let net = Net::with_leases(std::time::Duration::from_secs(3));
     let mut members = three(&net).await;
     let last = members.remove(0);
-    let api = Api::of(&last.node, last.node.clock());
+    let api = Api::of(&last.node, last.node.time().clock());
     until(async || {
         let list = api.get("/api/v1/nodes").await.json();
         list["nodes"].is_array() && list["heard_at"].is_null()
@@ -107,7 +112,7 @@ async fn a_lease_that_the_catalog_would_refuse_is_not_planned() {
     {
         let body = json!({"specification": {"hubs": {"orders": {"lease": lease}}}});
         let problem = api.post("/api/v1/cluster/apply", body).await.json();
-        assert!(problem["detail"].to_string().contains(&format!("lease.{part}")), "{problem}");
+        assert!(problem["detail"].to_string().contains(&format!("the lease's {part}")), "{problem}");
     }
 }
 
@@ -215,7 +220,7 @@ fn learner_adds_no_fault_tolerance() {
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     for (voters, losses) in [(vec![1, 2, 3], 2), (vec![1, 3], 1)] {
         layout.voters.insert((HubId(0), PartitionId(0)), voters);
-        let catalog = tolerance::plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
+        let catalog = plan_of(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
         assert_eq!(catalog.map(|it| it.losses), Some(losses));
     }
 }
@@ -225,7 +230,7 @@ fn replica_on_a_full_disk_adds_no_fault_tolerance() {
     let mut layout = layout();
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     layout.absent.full.insert(NodeId(3));
-    let catalog = tolerance::plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
+    let catalog = plan_of(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
     assert_eq!(catalog.map(|it| it.losses), Some(1));
 }
 
@@ -235,8 +240,11 @@ fn losing_the_seed_node_quorum_is_fatal_regardless_of_voters() {
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     layout.placements.truncate(1);
     layout.voters.insert((HubId(0), PartitionId(0)), vec![1]);
-    layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
-    let stops: Vec<usize> = tolerance::plan(&layout).levels[0].domains.iter().map(|it| it.stops).collect();
+    layout
+        .absent
+        .nodes
+        .insert(NodeId(3), UnresponsiveNode { since: std::time::Duration::ZERO, replaced_at: None });
+    let stops: Vec<usize> = plan_of(&layout).levels[0].domains.iter().map(|it| it.stops).collect();
     assert_eq!(stops, [1, 1, 0]);
 }
 
@@ -253,7 +261,7 @@ fn no_fault_tolerance_is_claimed_while_voters_are_changing_or_unknown() {
         layout.placements[0].replicas = layout.placements[1].replicas.clone();
         layout.voters.extend(voters.map(|voters| (catalog, voters)));
         layout.joint.extend(is_joint.then(|| (catalog, vec![vec![1, 2, 3], vec![1, 2]])));
-        let plan = tolerance::plan(&layout);
+        let plan = plan_of(&layout);
         assert_eq!(plan.hubs.iter().find(|hub| hub.hub.is_none()).map(|it| it.losses), Some(losses));
         assert_eq!(plan.warnings.iter().any(|it| it.starts_with("the catalog: voters")), losses == 1);
     }
@@ -272,7 +280,7 @@ fn with_voters(sets: &[Vec<u64>], silent: Option<u64>) -> Layout {
         layout.joint.insert(group, sets.to_vec());
     }
     if let Some(node) = silent {
-        let absence = Absence { since: std::time::Duration::ZERO, replaced_at: None };
+        let absence = UnresponsiveNode { since: std::time::Duration::ZERO, replaced_at: None };
         layout.absent.nodes.insert(NodeId(node), absence);
     }
     layout
@@ -289,14 +297,14 @@ fn domain_loss_is_tolerated_only_if_each_voter_set_keeps_a_quorum() {
         (vec![vec![1, 4], vec![4]], [1, 1, 1]),
     ];
     for (sets, stops) in cases {
-        let plan = tolerance::plan(&with_voters(&sets, None));
+        let plan = plan_of(&with_voters(&sets, None));
         let nodes = &plan.levels[0];
         let found: Vec<usize> = nodes.domains.iter().map(|it| it.stops).collect();
         assert_eq!(found, stops, "{sets:?}");
         assert_eq!(nodes.pairs_survived, 0, "{sets:?}");
         assert_eq!(nodes.domains[0].replicas, 1, "{sets:?}");
     }
-    assert_eq!(tolerance::plan(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
+    assert_eq!(plan_of(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
 }
 
 /// The texts of the health findings for a subject.
@@ -347,7 +355,7 @@ fn health_reports_a_voter_set_without_a_quorum() {
 
 #[test]
 fn plan_reports_tolerated_losses_and_the_remaining_margin() {
-    let plan = json!(tolerance::plan(&layout()));
+    let plan = json!(plan_of(&layout()));
     let levels: Vec<(&str, u64, u64)> = plan["levels"]
         .as_array()
         .expect("levels")
@@ -362,7 +370,7 @@ fn plan_reports_tolerated_losses_and_the_remaining_margin() {
     assert_eq!(plan["levels"][0]["fatal_pairs"], json!([["n2", "n3"]]));
     assert_eq!(
         plan["levels"][0]["domains"][0]["impact"],
-        json!({ "nodes": [1], "stops_cluster": true, "stopped_hubs": ["orders"], "destroyed_hubs": ["orders"] })
+        json!({ "nodes": [1], "stops_cluster": true, "stopped_hubs": ["orders"], "destroyed_hubs": ["orders"], "hubs": [] })
     );
     assert_eq!(
         plan["hubs"],
@@ -402,7 +410,10 @@ fn node_with_unknown_queued_writes_is_removed_only_by_force() {
     assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it was never reachable");
     layout.queued.insert(NodeId(3), 0);
     assert_eq!(removal_blocker(&layout, false), None);
-    layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
+    layout
+        .absent
+        .nodes
+        .insert(NodeId(3), UnresponsiveNode { since: std::time::Duration::ZERO, replaced_at: None });
     assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it is no longer reachable");
     assert_eq!(removal_blocker(&layout, true), None);
 }
@@ -424,7 +435,7 @@ fn partition_with_unknown_voters_is_not_healthy() {
 async fn drain_is_not_applied_on_an_outdated_check() {
     let api = Api::with_three_nodes().await;
     api.place(&[1]).await;
-    let checked = api.node.layout().await.unwrap().cluster_settings.version;
+    let checked = api.node.layouts().read().await.unwrap().cluster_settings.version;
     assert_eq!(submit(&api, "POST", "/api/v1/nodes/n2/drain").await.1["state"], "draining");
     let late = super::routes::set(&api.app, NodeId(3), NodeState::Draining, Some(checked)).await;
     assert_eq!(late.unwrap(), Reply::Refused(Refusal::PlanOutdated));

@@ -2,47 +2,36 @@
 
 use std::time::Duration;
 
-use api::{ActiveProcess, ActiveProcessList, NewHolder, ReleaseSingletonQuery, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{
+    ActiveProcess, ActiveProcessList, HoldActiveProcess, ListActiveProcesses, ReleaseActiveProcess, SCHEMA,
+};
 use engine::id::PartitionId;
 use engine::partition::collections::ACTIVE_PROCESS;
 use engine::partition::command::{Command, HoldSingleton};
 use engine::partition::singletons::Singleton;
 use futures_util::future::join_all;
-use http::StatusCode;
 use operations::admin::convert::time;
-use runtime::auth::Action;
 use runtime::observe::codes;
 
 use super::{open_hub, parse};
 use crate::App;
-use crate::extract::{HubPath, Json, NumberPath, Params};
-use crate::permits::Need;
+use crate::adapter::route;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 use crate::singletons::{check_seconds, checked};
 
 /// How long the list waits for a partition. Longer than an election.
 const PARTITION_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Hub(Action::Read),
-        hold => Need::Hub(Action::Write),
-        release => Need::Hub(Action::Write),
-    }
+    vec![route(list), route(hold), route(release)]
 }
 
-/// Lists the active process of each partition.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/active-processes",
-    tag = "collections", operation_id = "listActiveProcesses",
-    params(("hub" = String, Path)),
-    responses((status = 200, body = ActiveProcessList))
-)]
-async fn list(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<ActiveProcessList>, Problem> {
-    let hub = Box::pin(open_hub(&app, &hub, Action::Read)).await?;
+async fn list(
+    app: App,
+    ListActiveProcesses { hub }: ListActiveProcesses,
+) -> Result<ActiveProcessList, Problem> {
+    let hub = Box::pin(open_hub(&app, &hub)).await?;
     let reads: Vec<_> =
         hub.partition_ids().map(|it| tokio::time::timeout(PARTITION_WAIT, hub.active_process(it))).collect();
     let holders = join_all(reads).await;
@@ -53,28 +42,16 @@ async fn list(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<
             Ok(Err(_)) | Err(_) => found.unavailable.push(partition.0),
         }
     }
-    Ok(JsonBody(found))
+    Ok(found)
 }
 
-/// Makes the caller a partition's active process, or renews its lease.
-///
-/// Returns 409 while another process is active.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/active-processes/{number}",
-    tag = "collections", operation_id = "holdActiveProcess",
-    params(("hub" = String, Path), ("number" = u32, Path, description = "Partition number")),
-    request_body = NewHolder,
-    responses((status = 200, body = ActiveProcess))
-)]
 async fn hold(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    NumberPath(number): NumberPath,
-    Json(new): Json<NewHolder>,
-) -> Result<JsonBody<ActiveProcess>, Problem> {
+    app: App,
+    HoldActiveProcess { hub, number, body: new }: HoldActiveProcess,
+) -> Result<ActiveProcess, Problem> {
     check_seconds(new.seconds)?;
     let holder = checked(new.holder, &codes::BODY_INVALID)?;
-    let hub = Box::pin(open_hub(&app, &hub, Action::Write)).await?;
+    let hub = Box::pin(open_hub(&app, &hub)).await?;
     let partition = parse::partition_number(&hub, number)?;
     // Reading first keeps the polls of standbys out of the log.
     let mut active = hub.active_process(partition).await?;
@@ -83,7 +60,7 @@ async fn hold(
         active = hub.active_process(partition).await.map_err(|why| Problem::from(why).after_change())?;
     }
     let detail = match active {
-        Some(it) if it.holder == holder => return Ok(JsonBody(to_api(partition, it))),
+        Some(it) if it.holder == holder => return Ok(to_api(partition, it)),
         Some(it) => {
             format!("{:?} is active in partition {partition} until {}", it.holder, time(it.until.into()))
         }
@@ -92,24 +69,15 @@ async fn hold(
     Err(Problem::new(&codes::ACTIVE_ROLE_HELD, detail))
 }
 
-/// Gives up a partition's active role before its lease expires.
-#[route(
-    delete, path = "/api/v1/hubs/{hub}/active-processes/{number}",
-    tag = "collections", operation_id = "releaseActiveProcess",
-    params(("hub" = String, Path), ("number" = u32, Path, description = "Partition number"), ReleaseSingletonQuery),
-    responses((status = 204, description = "The named holder is no longer active"))
-)]
 async fn release(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    NumberPath(number): NumberPath,
-    Params(query): Params<ReleaseSingletonQuery>,
-) -> Result<StatusCode, Problem> {
+    app: App,
+    ReleaseActiveProcess { hub, number, query }: ReleaseActiveProcess,
+) -> Result<(), Problem> {
     let holder = checked(query.holder, &codes::PARAMETER_INVALID)?;
-    let hub = Box::pin(open_hub(&app, &hub, Action::Write)).await?;
+    let hub = Box::pin(open_hub(&app, &hub)).await?;
     let partition = parse::partition_number(&hub, number)?;
     hub.submit_to_partition(partition, command(holder, 0)).await?;
-    Ok(StatusCode::NO_CONTENT)
+    Ok(())
 }
 
 fn command(holder: String, seconds: u32) -> Command {

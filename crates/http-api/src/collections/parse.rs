@@ -1,16 +1,14 @@
 //! Validates collection paths, partition choices and transactions.
 
 use api::{PartitionChoice, TransactionOperation, TransactionVerb};
-use axum::extract::FromRequestParts;
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::collections::{
     Kind, NAME_BYTES_MAX, OPERATIONS_MAX, Operation, TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, Verb, Version,
 };
-use http::request::Parts;
 use node::Hub;
 use runtime::observe::codes;
 
-use crate::extract::{parse_name, path_values};
+use crate::extract::parse_name;
 use crate::problem::Problem;
 
 /// `{hub}`, `{name}` and, if the route has it, `{key}`.
@@ -21,15 +19,12 @@ pub(super) struct CollectionPath {
     pub(super) key: Option<String>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for CollectionPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let mut values = path_values(parts, state).await?;
+impl CollectionPath {
+    pub(super) fn parse(hub: String, name: &str, key: Option<&str>) -> Result<Self, Problem> {
         Ok(Self {
-            hub: values.remove("hub").unwrap_or_default(),
-            name: collection_name(&values.remove("name").unwrap_or_default())?,
-            key: values.get("key").map(|key| parse_name("a key", key)).transpose()?,
+            hub,
+            name: collection_name(name)?,
+            key: key.map(|key| parse_name("a key", key)).transpose()?,
         })
     }
 }
@@ -49,16 +44,16 @@ pub(super) fn partition(hub: &Hub, choice: &PartitionChoice) -> Result<Option<Pa
     let invalid = |detail: &str| Problem::new(&codes::PARAMETER_INVALID, detail);
     match (choice.partition, &choice.partition_key) {
         (None, None) => Ok(None),
-        (Some(number), None) => partition_number(hub, number.into()).map(Some),
+        (Some(number), None) => partition_number(hub, number).map(Some),
         (None, Some(key)) => InstanceId::parse(key)
-            .map(|key| Some(key.partition(hub.partitions())))
+            .map(|key| Some(hub.partition_of_key(&key)))
             .map_err(|_| invalid("a partition key must be 1 to 1000 bytes without control characters")),
         (Some(_), Some(_)) => Err(invalid("give either partition or partition_key, not both")),
     }
 }
 
-pub(super) fn partition_number(hub: &Hub, number: u64) -> Result<PartitionId, Problem> {
-    u32::try_from(number).ok().filter(|it| *it < hub.partitions()).map(PartitionId).ok_or_else(|| {
+pub(super) fn partition_number(hub: &Hub, number: u32) -> Result<PartitionId, Problem> {
+    (number < hub.partitions()).then_some(PartitionId(number)).ok_or_else(|| {
         let (name, last) = (hub.name(), hub.partitions().saturating_sub(1));
         Problem::new(
             &codes::PARTITION_NOT_FOUND,

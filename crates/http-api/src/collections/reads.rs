@@ -1,28 +1,24 @@
 //! Reads dictionary entries, and lists collections and their items across partitions.
 
 use api::{
-    AsOf, Collection, CollectionItem, CollectionItemList, CollectionItemQuery, CollectionList, PageQuery,
-    PartitionChoice, SCHEMA,
+    AsOf, Collection, CollectionItem, CollectionItemList, CollectionItemQuery, CollectionList,
+    ListDictionaries, ListDictionaryEntries, ListQueueItems, ListQueues, PageQuery, PartitionChoice, SCHEMA,
+    ShowDictionaryEntry,
 };
-use axum::Json as JsonBody;
-use axum::extract::State;
 use engine::id::PartitionId;
 use engine::partition::collections::{Item, ItemScan, Kind, ReadResult, Selection};
 use node::Hub;
 use node::lists::Place;
 use operations::admin::convert::time;
-use runtime::auth::Action;
 use runtime::observe::codes;
 use serde_json::value::RawValue;
 
 use super::open_hub;
 use super::parse::{self, CollectionPath};
-use crate::extract::{HubPath, Params, page_size};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::page_size;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
+use crate::route_table::Route;
 use crate::stale_reads::ReadMode;
 use crate::{App, cursor};
 
@@ -30,101 +26,56 @@ use crate::{App, cursor};
 const PAGE_BYTES: usize = 1 << 20;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        dictionaries => Need::Hub(Action::Read),
-        entries => Need::Hub(Action::Read),
-        entry => Need::Hub(Action::Read),
-        queues => Need::Hub(Action::Read),
-        queue_items => Need::Hub(Action::Read),
-    }
+    vec![route(dictionaries), route(queues), route(entries), route(queue_items), route(entry)]
 }
 
-/// Lists the dictionaries of all partitions.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/dictionaries",
-    tag = "collections", operation_id = "listDictionaries",
-    params(("hub" = String, Path), PageQuery, AgeMax),
-    responses((status = 200, body = CollectionList))
-)]
 async fn dictionaries(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(query): Params<PageQuery>,
+    app: App,
+    ListDictionaries { hub, query }: ListDictionaries,
     mode: ReadMode,
-) -> Result<JsonBody<CollectionList>, Problem> {
-    list_collections(&app, &hub, Kind::Dictionary, query, mode).await.map(JsonBody)
+) -> Result<CollectionList, Problem> {
+    list_collections(&app, &hub, Kind::Dictionary, query, mode).await
 }
 
-/// Lists the queues of all partitions.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/queues",
-    tag = "collections", operation_id = "listQueues",
-    params(("hub" = String, Path), PageQuery, AgeMax),
-    responses((status = 200, body = CollectionList))
-)]
 async fn queues(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(query): Params<PageQuery>,
+    app: App,
+    ListQueues { hub, query }: ListQueues,
     mode: ReadMode,
-) -> Result<JsonBody<CollectionList>, Problem> {
-    list_collections(&app, &hub, Kind::Queue, query, mode).await.map(JsonBody)
+) -> Result<CollectionList, Problem> {
+    list_collections(&app, &hub, Kind::Queue, query, mode).await
 }
 
-/// Lists the entries of a dictionary.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/dictionaries/{name}",
-    tag = "collections", operation_id = "listDictionaryEntries",
-    params(("hub" = String, Path), ("name" = String, Path), CollectionItemQuery, AgeMax),
-    responses((status = 200, body = CollectionItemList))
-)]
 async fn entries(
-    State(app): State<App>,
-    path: CollectionPath,
-    Params(query): Params<CollectionItemQuery>,
+    app: App,
+    ListDictionaryEntries { hub, name, query }: ListDictionaryEntries,
     mode: ReadMode,
-) -> Result<JsonBody<CollectionItemList>, Problem> {
+) -> Result<CollectionItemList, Problem> {
+    let path = CollectionPath::parse(hub, &name, None)?;
     if query.skip.is_some() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "skip applies only to queues"));
     }
-    list_items(&app, path, Kind::Dictionary, query, mode).await.map(JsonBody)
+    list_items(&app, path, Kind::Dictionary, query, mode).await
 }
 
-/// Lists the items of a queue without removing them.
-///
-/// To consume the first one, pass its version to a `dequeue` operation in a transaction.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/queues/{name}",
-    tag = "collections", operation_id = "listQueueItems",
-    params(("hub" = String, Path), ("name" = String, Path), CollectionItemQuery, AgeMax),
-    responses((status = 200, body = CollectionItemList))
-)]
 async fn queue_items(
-    State(app): State<App>,
-    path: CollectionPath,
-    Params(query): Params<CollectionItemQuery>,
+    app: App,
+    ListQueueItems { hub, name, query }: ListQueueItems,
     mode: ReadMode,
-) -> Result<JsonBody<CollectionItemList>, Problem> {
+) -> Result<CollectionItemList, Problem> {
+    let path = CollectionPath::parse(hub, &name, None)?;
     if query.prefix.is_some() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "prefix applies only to dictionaries"));
     }
-    list_items(&app, path, Kind::Queue, query, mode).await.map(JsonBody)
+    list_items(&app, path, Kind::Queue, query, mode).await
 }
 
-/// Returns a dictionary entry with its version.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/dictionaries/{name}/{key}",
-    tag = "collections", operation_id = "showDictionaryEntry",
-    params(("hub" = String, Path), ("name" = String, Path), ("key" = String, Path), PartitionChoice, AgeMax),
-    responses((status = 200, body = CollectionItem))
-)]
 async fn entry(
-    State(app): State<App>,
-    path: CollectionPath,
-    Params(choice): Params<PartitionChoice>,
+    app: App,
+    ShowDictionaryEntry { hub, name, key, query: choice }: ShowDictionaryEntry,
     mode: ReadMode,
-) -> Result<JsonBody<CollectionItem>, Problem> {
-    let hub = Box::pin(open_hub(&app, &path.hub, Action::Read)).await?;
+) -> Result<CollectionItem, Problem> {
+    let path = CollectionPath::parse(hub, &name, Some(&key))?;
+    let hub = Box::pin(open_hub(&app, &path.hub)).await?;
     let partition = parse::partition(&hub, &choice)?.unwrap_or(PartitionId(0));
     let (name, key) = (path.name, path.key.unwrap_or_default());
     let scan = ItemScan { collection: name.clone(), prefix: key.clone(), ..ItemScan::default() };
@@ -134,7 +85,7 @@ async fn entry(
         let detail = format!("dictionary {name:?} has no key {key:?} in partition {partition}");
         Problem::new(&codes::DICTIONARY_KEY_NOT_FOUND, detail)
     })?;
-    Ok(JsonBody(CollectionItem { as_of, ..to_api(Kind::Dictionary, partition, item)? }))
+    Ok(CollectionItem { as_of, ..to_api(Kind::Dictionary, partition, item)? })
 }
 
 async fn list_collections(
@@ -144,7 +95,7 @@ async fn list_collections(
     query: PageQuery,
     mode: ReadMode,
 ) -> Result<CollectionList, Problem> {
-    let hub = Box::pin(open_hub(app, hub, Action::Read)).await?;
+    let hub = Box::pin(open_hub(app, hub)).await?;
     let scan = ItemScan { kind: kind.into(), ..ItemScan::default() };
     let read = read_page(&hub, None, Selection::Collections, scan, query);
     let (page, as_of): (Page, Option<AsOf>) = mode.read(app, Box::pin(read)).await?;
@@ -159,7 +110,7 @@ async fn list_items(
     mode: ReadMode,
 ) -> Result<CollectionItemList, Problem> {
     let CollectionItemQuery { partition, partition_key, prefix, skip, limit, cursor } = query;
-    let hub = Box::pin(open_hub(app, &path.hub, Action::Read)).await?;
+    let hub = Box::pin(open_hub(app, &path.hub)).await?;
     let only = parse::partition(&hub, &PartitionChoice { partition, partition_key })?;
     let scan = ItemScan {
         kind: kind.into(),

@@ -1,8 +1,9 @@
 //! Commits transactions. The routes for a single write are transactions with one operation.
 
-use api::{PartitionChoice, SCHEMA, Transaction, TransactionOperation, TransactionResult, TransactionVerb};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{
+    DeleteDictionaryEntry, PartitionChoice, PutDictionaryEntry, SCHEMA, Transaction, TransactionOperation,
+    TransactionResult, TransactionVerb,
+};
 use engine::id::PartitionId;
 use engine::partition::collections::{Transact, Verb};
 use engine::partition::effect::{Refusal, Reply};
@@ -14,92 +15,48 @@ use serde_json::value::RawValue;
 use super::open_hub;
 use super::parse::{self, CollectionPath};
 use crate::App;
-use crate::extract::{AnyJson, HubPath, IdempotencyKey, Json, Params};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::IdempotencyKey;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::routes::actions::Idempotency;
+use crate::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        transact => Need::HubOr(Action::Write, Action::Read),
-        put_entry => Need::Hub(Action::Write),
-        delete_entry => Need::Hub(Action::Write),
-        enqueue => Need::Hub(Action::Write),
-    }
+    vec![route(transact), route(put_entry), route(delete_entry), route(enqueue)]
 }
 
-/// Commits a transaction on one partition's dictionaries and queues.
-///
-/// Returns 409 if a version has changed or the fence is stale. A dry run needs only read permission.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/transactions",
-    tag = "collections", operation_id = "transact",
-    params(("hub" = String, Path), PartitionChoice, Idempotency),
-    request_body = Transaction,
-    responses((status = 200, body = TransactionResult))
-)]
 async fn transact(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(choice): Params<PartitionChoice>,
-    key: IdempotencyKey,
-    Json(transaction): Json<Transaction>,
-) -> Result<JsonBody<TransactionResult>, Problem> {
-    commit(&app, &hub, &choice, key, transaction).await
+    app: App,
+    api::Transact { hub, query: choice, body: transaction }: api::Transact,
+    repeat: IdempotencyKey,
+) -> Result<TransactionResult, Problem> {
+    commit(&app, &hub, &choice, repeat, transaction).await
 }
 
-/// Sets a dictionary entry.
-#[route(
-    put, path = "/api/v1/hubs/{hub}/dictionaries/{name}/{key}",
-    tag = "collections", operation_id = "putDictionaryEntry",
-    params(("hub" = String, Path), ("name" = String, Path), ("key" = String, Path), PartitionChoice, Idempotency),
-    request_body(content = serde_json::Value, description = "The value: any JSON"),
-    responses((status = 200, body = TransactionResult))
-)]
 async fn put_entry(
-    State(app): State<App>,
-    path: CollectionPath,
-    Params(choice): Params<PartitionChoice>,
-    key: IdempotencyKey,
-    AnyJson(value): AnyJson,
-) -> Result<JsonBody<TransactionResult>, Problem> {
-    commit(&app, &path.hub, &choice, key, single(TransactionVerb::Put, &path, value)).await
+    app: App,
+    PutDictionaryEntry { hub, name, key, query: choice, payload: value }: PutDictionaryEntry,
+    repeat: IdempotencyKey,
+) -> Result<TransactionResult, Problem> {
+    let path = CollectionPath::parse(hub, &name, Some(&key))?;
+    commit(&app, &path.hub, &choice, repeat, single(TransactionVerb::Put, &path, value)).await
 }
 
-/// Deletes a dictionary entry if it exists.
-#[route(
-    delete, path = "/api/v1/hubs/{hub}/dictionaries/{name}/{key}",
-    tag = "collections", operation_id = "deleteDictionaryEntry",
-    params(("hub" = String, Path), ("name" = String, Path), ("key" = String, Path), PartitionChoice, Idempotency),
-    responses((status = 200, body = TransactionResult))
-)]
 async fn delete_entry(
-    State(app): State<App>,
-    path: CollectionPath,
-    Params(choice): Params<PartitionChoice>,
-    key: IdempotencyKey,
-) -> Result<JsonBody<TransactionResult>, Problem> {
-    commit(&app, &path.hub, &choice, key, single(TransactionVerb::Delete, &path, None)).await
+    app: App,
+    DeleteDictionaryEntry { hub, name, key, query: choice }: DeleteDictionaryEntry,
+    repeat: IdempotencyKey,
+) -> Result<TransactionResult, Problem> {
+    let path = CollectionPath::parse(hub, &name, Some(&key))?;
+    commit(&app, &path.hub, &choice, repeat, single(TransactionVerb::Delete, &path, None)).await
 }
 
-/// Appends an item to a queue.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/queues/{name}",
-    tag = "collections", operation_id = "enqueue",
-    params(("hub" = String, Path), ("name" = String, Path), PartitionChoice, Idempotency),
-    request_body(content = serde_json::Value, description = "The item: any JSON"),
-    responses((status = 200, body = TransactionResult))
-)]
 async fn enqueue(
-    State(app): State<App>,
-    path: CollectionPath,
-    Params(choice): Params<PartitionChoice>,
-    key: IdempotencyKey,
-    AnyJson(value): AnyJson,
-) -> Result<JsonBody<TransactionResult>, Problem> {
-    commit(&app, &path.hub, &choice, key, single(TransactionVerb::Enqueue, &path, value)).await
+    app: App,
+    api::Enqueue { hub, name, query: choice, payload: value }: api::Enqueue,
+    repeat: IdempotencyKey,
+) -> Result<TransactionResult, Problem> {
+    let path = CollectionPath::parse(hub, &name, None)?;
+    commit(&app, &path.hub, &choice, repeat, single(TransactionVerb::Enqueue, &path, value)).await
 }
 
 fn single(op: TransactionVerb, path: &CollectionPath, value: Option<Box<RawValue>>) -> Transaction {
@@ -114,17 +71,17 @@ async fn commit(
     app: &App,
     hub: &str,
     choice: &PartitionChoice,
-    key: IdempotencyKey,
+    repeat: IdempotencyKey,
     Transaction { operations, fence, fence_text, dry_run }: Transaction,
-) -> Result<JsonBody<TransactionResult>, Problem> {
+) -> Result<TransactionResult, Problem> {
     let fence = fence_text.or(fence);
-    let command = Transact { operations: parse::operations(operations)?, request: key.request, fence };
+    let command = Transact { operations: parse::operations(operations)?, request: repeat.request, fence };
+    app.allow(if dry_run { Action::Read } else { Action::Write }, Resource::Hub(hub))?;
     if !dry_run && command.has(Verb::Put) {
         // As with a start, this creates the hub on a node that creates hubs on first use.
-        app.allow(Action::Write, Resource::Hub(hub))?;
-        app.node()?.hub(hub).await?;
+        app.node()?.hubs().get_or_create(hub).await?;
     }
-    let hub = Box::pin(open_hub(app, hub, if dry_run { Action::Read } else { Action::Write })).await?;
+    let hub = Box::pin(open_hub(app, hub)).await?;
     let partition = parse::partition(&hub, choice)?.unwrap_or(PartitionId(0));
     let reply = if dry_run {
         hub.validate_transaction(partition, command).await?
@@ -138,11 +95,11 @@ async fn commit(
         })?
     };
     let Reply::Refused(refusal) = reply else {
-        return Ok(JsonBody(TransactionResult {
+        return Ok(TransactionResult {
             schema: SCHEMA,
             partition: partition.0,
             changed: reply == Reply::Done,
-        }));
+        });
     };
     Err(match refusal {
         Refusal::Conflict => Problem::new(

@@ -1,5 +1,6 @@
 //! Entities: `routes` has the handlers and `node` queries the partitions.
 
+pub(super) mod calls;
 mod node;
 pub(super) mod routes;
 pub(super) mod signals;
@@ -7,8 +8,9 @@ pub(super) mod signals;
 mod tests;
 
 use std::fmt;
+use std::sync::Arc;
 
-use ::node::lists::States;
+use ::node::lists::{Expression, States};
 use api::Entity;
 use engine::id::EntityId;
 use engine::partition::view::EntitiesFilter;
@@ -26,12 +28,15 @@ pub struct EntityFilter {
     pub states: States,
     /// Only locked entities, with their lock issues. Only the prefix filter applies.
     pub locked: bool,
+    /// The value of `where`.
+    pub expression: Option<Arc<Expression>>,
 }
 
 /// Cursors hash this text, so it must not change.
 impl fmt::Debug for EntityFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {:?} {}", self.entities, self.states, self.locked)
+        write!(f, "{:?} {:?} {}", self.entities, self.states, self.locked)?;
+        self.expression.iter().try_for_each(|it| write!(f, " {it:?}"))
     }
 }
 
@@ -42,6 +47,8 @@ pub struct EntityPage {
     pub entities: Vec<Entity>,
     /// Position of the next page, or `None` on the last.
     pub next: Option<String>,
+    /// Set if the filter has an expression.
+    pub scan: Option<api::Scan>,
 }
 
 pub(super) fn not_found(id: &EntityId) -> Problem {

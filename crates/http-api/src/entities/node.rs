@@ -26,14 +26,16 @@ pub(crate) async fn list(
     limit: usize,
 ) -> Result<EntityPage, Problem> {
     let from = cursor::list_place(after, EntityId::parse)?;
-    let (entities, next) = if filter.locked {
-        locked(hub, &filter.entities.prefix, from, limit).await.map_err(unavailable)?
-    } else {
-        let page = lists::entities(hub, &filter.entities, from, limit, filter.states).await;
-        let page = page.map_err(unavailable)?;
-        (page.items.into_iter().map(|(_, view)| to_api(hub, view)).collect(), page.next)
-    };
-    Ok(EntityPage { entities, next: next.map(cursor::list_text) })
+    if filter.locked {
+        let (entities, next) =
+            locked(hub, &filter.entities.prefix, from, limit).await.map_err(unavailable)?;
+        return Ok(EntityPage { entities, next: next.map(cursor::list_text), scan: None });
+    }
+    let conditions = (&filter.entities, filter.expression.as_ref());
+    let found =
+        lists::entities_where(hub, conditions, from, limit, filter.states).await.map_err(unavailable)?;
+    let entities = found.items.into_iter().map(|view| to_api(hub, view)).collect();
+    Ok(EntityPage { entities, next: found.next.map(cursor::list_text), scan: found.scan })
 }
 
 /// Lists locked entities. Reads all locks, because cycle detection needs them.
@@ -102,6 +104,7 @@ fn to_api(hub: &Hub, view: EntityView) -> Entity {
         }),
         stuck: view.stuck,
         stopped: view.is_stopped,
+        requests: view.requests.into_iter().map(crate::convert::request).collect(),
         state_bytes: view.state_bytes,
         state: view.state.as_deref().map(stored_json),
     }

@@ -2,39 +2,26 @@
 //!
 //! A signal is acknowledged once it is durable in the mailbox. Its result is not returned.
 
-#[cfg(test)]
-use api::WriteQueued;
-use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, UnlockQuery};
-use axum::Json as JsonBody;
-use axum::extract::{FromRequestParts, State};
+use api::{Done, Entity, EntityList, EntityQuery, ListEntities, Purged, SCHEMA, ShowEntity};
 use engine::catalog::AdminOp;
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
 use engine::id::EntityId;
 use engine::partition::command::{Command, DeleteEntity, ReleaseLock, RequestId, ResumeEntity, SignalEntity};
 use engine::partition::effect::{Refusal, Reply};
-use engine::partition::view::{EntitiesFilter, EntitiesKind};
+use engine::partition::view::{EntitiesFilter, EntitiesKind, EntityView};
 use engine::time::Timestamp;
-use http::request::Parts;
 use node::catalog::access::audit_event;
 use node::lists::States;
 use operations::admin::convert::resolve_time;
-use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use super::{EntityFilter, not_found};
-use crate::extract::{
-    AnyJson, HubPath, IdempotencyKey, NamePath, Params, page_size, parse_value, path_values,
-};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::{IdempotencyKey, page_size, parse_name, parse_value};
+use crate::instance_filter::parse_expression;
 use crate::problem::Problem;
-#[cfg(test)]
-use crate::queued::WhenUnreachable;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::routes::actions::Idempotency;
+use crate::route_table::Route;
 use crate::routes::actions::refused;
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
 use crate::stale_reads::ReadMode;
 use crate::{App, cursor};
 
@@ -45,13 +32,9 @@ pub(crate) struct EntityPath {
     pub(super) id: EntityId,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for EntityPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let mut values = path_values(parts, state).await?;
-        let id = parse_entity(&values.remove("id").unwrap_or_default())?;
-        Ok(Self { hub: values.remove("hub").unwrap_or_default(), id })
+impl EntityPath {
+    pub(super) fn parse(hub: String, id: &str) -> Result<Self, Problem> {
+        Ok(Self { hub, id: parse_entity(id)? })
     }
 }
 
@@ -62,6 +45,9 @@ pub(crate) fn parse_entity(text: &str) -> Result<EntityId, Problem> {
 fn parse_filter(query: &EntityQuery, now: Timestamp) -> Result<EntityFilter, Problem> {
     let time =
         |field, text: &Option<String>| text.as_deref().map(|text| resolve_time(field, text, now)).transpose();
+    if query.locked && query.expression.is_some() {
+        return Err(Problem::new(&codes::PARAMETER_INVALID, "where cannot be combined with locked"));
+    }
     let entities = EntitiesFilter {
         prefix: query.prefix.clone().unwrap_or_default(),
         modified_from: time("modified_from", &query.modified_from)?,
@@ -72,77 +58,43 @@ fn parse_filter(query: &EntityQuery, now: Timestamp) -> Result<EntityFilter, Pro
         entities,
         states: if query.values { States::Shown } else { States::Left },
         locked: query.locked,
+        expression: parse_expression::<EntityView>(query.expression.as_deref(), now)?,
     })
 }
 
 pub(crate) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Hub(Action::Read),
-        show => Need::Hub(Action::Read),
-        signal => Need::Hub(Action::Write),
-        resume => Need::Hub(Action::Write),
-        unlock => Need::Hub(Action::Purge),
-        delete => Need::Hub(Action::Purge),
-    }
+    vec![route(list), route(show), route(signal), route(resume), route(unlock), route(delete)]
 }
 
-/// Lists entities.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/entities",
-    tag = "entities", operation_id = "listEntities",
-    params(("hub" = String, Path), EntityQuery, AgeMax),
-    responses((status = 200, body = EntityList))
-)]
 async fn list(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Params(listing): Params<EntityQuery>,
+    app: App,
+    ListEntities { hub, query: listing }: ListEntities,
     read_mode: ReadMode,
-) -> Result<JsonBody<EntityList>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
+) -> Result<EntityList, Problem> {
     let filter = parse_filter(&listing, app.api.now())?;
     // The cursor must stay valid while a relative time moves.
     let identity = parse_filter(&listing, Timestamp::ZERO)?;
     let limit = page_size(listing.limit)?;
-    let name = format!("entities of {hub}: {identity:?}");
+    let name = cursor::list(&app, &hub, format!("entities of {hub}: {identity:?}")).await;
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (page, as_of) = read_mode.read(&app, app.api.entities(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
-    Ok(JsonBody(EntityList { schema: SCHEMA, entities: page.entities, next, as_of }))
+    Ok(EntityList { schema: SCHEMA, entities: page.entities, next, as_of, scan: page.scan })
 }
 
-/// Returns an entity with its state.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/entities/{id}",
-    tag = "entities", operation_id = "showEntity",
-    params(("hub" = String, Path), ("id" = String, Path), AgeMax),
-    responses((status = 200, body = Entity))
-)]
-async fn show(
-    State(app): State<App>,
-    path: EntityPath,
-    read_mode: ReadMode,
-) -> Result<JsonBody<Entity>, Problem> {
-    app.allow(Action::Read, Resource::Instance(&path.hub, path.id.as_instance()))?;
+async fn show(app: App, ShowEntity { hub, id }: ShowEntity, read_mode: ReadMode) -> Result<Entity, Problem> {
+    let path = EntityPath::parse(hub, &id)?;
     let (found, as_of) = read_mode.read(&app, app.api.entity(path.hub, path.id.clone())).await?;
-    found.map(|entity| JsonBody(Entity { as_of, ..entity })).ok_or_else(|| not_found(&path.id))
+    found.map(|entity| Entity { as_of, ..entity }).ok_or_else(|| not_found(&path.id))
 }
 
-/// Sends a one-way operation to an entity.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/entities/{id}/signals/{name}",
-    tag = "entities", operation_id = "signalEntity",
-    params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), SignalQuery, Idempotency, WhenUnreachable),
-    request_body(content = Option<serde_json::Value>, description = "The operation's input: any JSON"),
-    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
-)]
 async fn signal(
-    State(app): State<App>,
-    (path, NamePath(name)): (EntityPath, NamePath),
-    Params(signaling): Params<SignalQuery>,
+    app: App,
+    api::SignalEntity { hub, id, name, query: signaling, payload: input }: api::SignalEntity,
     repeat: IdempotencyKey,
-    AnyJson(input): AnyJson,
-) -> Result<JsonBody<Done>, Problem> {
+) -> Result<Done, Problem> {
+    let path = EntityPath::parse(hub, &id)?;
+    let name = parse_name("name", &name)?;
     let at = signaling.at.map(|at| resolve_time("at", &at, app.api.now())).transpose()?;
     let input = parse_value("the operation's input", input)?;
     let command = signal_command(&app, &path.id, name, input, (at, repeat.request, None));
@@ -155,8 +107,18 @@ pub(crate) fn signal_command(
     id: &EntityId,
     operation: String,
     input: Option<String>,
-    (at, request, trace): (Option<Timestamp>, Option<RequestId>, Option<TraceContext>),
+    options: (Option<Timestamp>, Option<RequestId>, Option<TraceContext>),
 ) -> Command {
+    Command::SignalEntity(signal_of(app, id, operation, input, options))
+}
+
+pub(super) fn signal_of(
+    app: &App,
+    id: &EntityId,
+    operation: String,
+    input: Option<String>,
+    (at, request, trace): (Option<Timestamp>, Option<RequestId>, Option<TraceContext>),
+) -> SignalEntity {
     let signaled = EntityOperationSignaled {
         request_id: app.api.fresh_id(),
         operation,
@@ -167,47 +129,31 @@ pub(crate) fn signal_command(
     };
     let kind = Some(EventKind::EntityOperationSignaled(signaled));
     let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });
-    Command::SignalEntity(SignalEntity { entity: id.as_str().to_owned(), request, event })
+    SignalEntity { entity: id.as_str().to_owned(), request, event, is_call: false, caller: String::new() }
 }
 
-/// Resumes a stuck or stopped entity.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/entities/{id}/resume",
-    tag = "entities", operation_id = "resumeEntity",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
-    responses((status = 200, body = Done))
-)]
 async fn resume(
-    State(app): State<App>,
-    path: EntityPath,
+    app: App,
+    api::ResumeEntity { hub, id }: api::ResumeEntity,
     repeat: IdempotencyKey,
-) -> Result<JsonBody<Done>, Problem> {
+) -> Result<Done, Problem> {
+    let path = EntityPath::parse(hub, &id)?;
     let entity = path.id.as_str().to_owned();
     let command = Command::ResumeEntity(ResumeEntity { entity, request: repeat.request });
     done(&app, path, command).await
 }
 
-/// Releases the lock that an instance holds on an entity.
-///
-/// This repairs a lock that data loss has orphaned. The holder is not notified.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/entities/{id}/unlock",
-    tag = "entities", operation_id = "unlockEntity",
-    params(("hub" = String, Path), ("id" = String, Path), UnlockQuery, Idempotency),
-    responses((status = 200, body = Done))
-)]
 async fn unlock(
-    State(app): State<App>,
-    path: EntityPath,
-    Params(query): Params<UnlockQuery>,
+    app: App,
+    api::UnlockEntity { hub, id, query }: api::UnlockEntity,
     repeat: IdempotencyKey,
-) -> Result<JsonBody<Done>, Problem> {
-    app.allow(Action::Purge, Resource::Instance(&path.hub, path.id.as_instance()))?;
+) -> Result<Done, Problem> {
+    let path = EntityPath::parse(hub, &id)?;
     let (node, entity) = (app.node()?, path.id.as_str().to_owned());
-    let (_, hub) = node.current_hub(&path.hub).await?;
+    let (_, hub) = node.hubs().current(&path.hub).await?;
     let found = hub.entity(&path.id, false).await?.ok_or_else(|| not_found(&path.id))?;
     let Some(lock) = found.lock.filter(|lock| lock.section.instance == query.holder) else {
-        return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false, plan: None }));
+        return Ok(Done { schema: SCHEMA, id: entity, changed: false, plan: None });
     };
     node.catalog()
         .record_audit_event(app.caller()?.name(), audit_event(AdminOp::UnlockEntity, &path.hub, &entity))
@@ -216,22 +162,12 @@ async fn unlock(
     done(&app, path, Command::ReleaseLock(release)).await
 }
 
-/// Deletes an entity's state.
-///
-/// Pending operations then run on an entity without state. If the entity is stopped, they are discarded instead, and
-/// calls fail. An entity that has only pending operations must be stopped first.
-#[route(
-    delete, path = "/api/v1/hubs/{hub}/entities/{id}",
-    tag = "entities", operation_id = "deleteEntity",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
-    responses((status = 200, body = Purged, description = "`purged` is 0 if the entity had no state"))
-)]
 async fn delete(
-    State(app): State<App>,
-    path: EntityPath,
+    app: App,
+    api::DeleteEntity { hub, id }: api::DeleteEntity,
     repeat: IdempotencyKey,
-) -> Result<JsonBody<Purged>, Problem> {
-    app.allow(Action::Purge, Resource::Instance(&path.hub, path.id.as_instance()))?;
+) -> Result<Purged, Problem> {
+    let path = EntityPath::parse(hub, &id)?;
     let entity = path.id.as_str().to_owned();
     let command = Command::DeleteEntity(DeleteEntity {
         entity,
@@ -242,7 +178,7 @@ async fn delete(
         Reply::Purged { count: 0 } => {
             let found = app.api.entity(path.hub, path.id.clone()).await?;
             match found.ok_or_else(|| not_found(&path.id))?.backlog {
-                0 => Ok(JsonBody(Purged { schema: SCHEMA, purged: 0 })),
+                0 => Ok(Purged { schema: SCHEMA, purged: 0 }),
                 backlog => {
                     let detail =
                         format!("entity {:?} has no state, but a backlog of {backlog}", path.id.as_str());
@@ -250,22 +186,19 @@ async fn delete(
                 }
             }
         }
-        Reply::Purged { count } => Ok(JsonBody(Purged { schema: SCHEMA, purged: count })),
-        Reply::Done | Reply::Unchanged | Reply::Started { .. } => {
-            Ok(JsonBody(Purged { schema: SCHEMA, purged: 0 }))
-        }
+        Reply::Purged { count } => Ok(Purged { schema: SCHEMA, purged: count }),
+        Reply::Done | Reply::Unchanged | Reply::Started { .. } => Ok(Purged { schema: SCHEMA, purged: 0 }),
         Reply::Refused(refusal) => Err(refused_of(refusal, &path.id)),
     }
 }
 
-async fn done(app: &App, path: EntityPath, command: Command) -> Result<JsonBody<Done>, Problem> {
-    app.allow(Action::Write, Resource::Instance(&path.hub, path.id.as_instance()))?;
+async fn done(app: &App, path: EntityPath, command: Command) -> Result<Done, Problem> {
     let changed = match app.api.submit(path.hub, path.id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused_of(refusal, &path.id)),
     };
-    Ok(JsonBody(Done { schema: SCHEMA, id: path.id.as_str().to_owned(), changed, plan: None }))
+    Ok(Done { schema: SCHEMA, id: path.id.as_str().to_owned(), changed, plan: None })
 }
 
 pub(crate) fn refused_of(refusal: Refusal, id: &EntityId) -> Problem {

@@ -2,3 +2,4 @@
 
 mod partitions;
 pub(super) mod routes;
+mod subscriptions;

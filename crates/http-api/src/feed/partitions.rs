@@ -103,7 +103,7 @@ fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> 
 }
 
 /// The progress of each subscription, summed over all partitions.
-pub(super) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
+pub(super) async fn standing(hub: &Hub) -> Result<BTreeMap<String, SubscriptionStatus>, Problem> {
     let mut sums: BTreeMap<String, SubscriptionStatus> = BTreeMap::new();
     for standing in standings(hub).await? {
         for known in standing.subscriptions {
@@ -115,7 +115,7 @@ pub(super) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Probl
             sum.missed += known.missed;
         }
     }
-    Ok(sums.into_values().collect())
+    Ok(sums)
 }
 
 /// Returns a page of dead letters and the next position.
@@ -133,7 +133,7 @@ pub(super) async fn letters(
         let lineage = usize::try_from(partition.0).ok().and_then(|at| standings.get(at));
         let origin = hub.event_origin(partition, lineage.map_or(0, |standing| standing.lineage));
         DeadLetter {
-            id: origin.id(&letter.event),
+            id: origin.position(&letter.event),
             event: cloud_event(&origin, &letter.event),
             why: letter.why,
             attempts: letter.attempts,

@@ -2,7 +2,7 @@
 //!
 //! 202 means the operation is durable. 410 means the instance has finished.
 
-use api::Instance;
+use api::{Instance, Need};
 use axum::extract::State;
 use axum::response::Response;
 use engine::id::InstanceId;
@@ -21,35 +21,72 @@ use super::payload::quoted;
 use super::{Refused, start};
 use crate::App;
 use crate::extract::{parse_id, parse_value};
-use crate::permits::Need;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::endpoints;
 use crate::routes::actions::refused;
 use crate::routes::instances::not_found;
 
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        raise => Need::Hub(Action::Write),
-        terminate => Need::Hub(Action::Write),
-        suspend => Need::Hub(Action::Write),
-        resume => Need::Hub(Action::Write),
-        rewind => Need::Hub(Action::Write),
-        restart => Need::Hub(Action::Write),
-        claim => Need::Hub(Action::Administer),
+endpoints! {
+    /// Raises an external event. The body is the event data.
+    raise = post "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}" {
+        need: Need::Hub(Action::Write),
+        tag = "instances", operation_id = "raiseEvent",
+        params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing),
+        request_body(content = serde_json::Value),
+        responses((status = 202, description = "The event is buffered until the instance awaits it")),
+    }
+
+    /// Terminates an instance. Its sub-orchestrations keep running unless `recursive` is true.
+    terminate = post "/runtime/webhooks/durabletask/instances/{id}/terminate" (ends_instances) {
+        need: Need::Hub(Action::Write),
+        tag = "instances", operation_id = "terminate",
+        params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why, super::openapi::Terminating),
+        responses((status = 202, description = "The termination is durable")),
+    }
+
+    /// Suspends an instance.
+    suspend = post "/runtime/webhooks/durabletask/instances/{id}/suspend" {
+        need: Need::Hub(Action::Write),
+        tag = "instances", operation_id = "suspend",
+        params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+        responses((status = 202, description = "The instance is suspended")),
+    }
+
+    /// Resumes a suspended instance.
+    resume = post "/runtime/webhooks/durabletask/instances/{id}/resume" {
+        need: Need::Hub(Action::Write),
+        tag = "instances", operation_id = "resume",
+        params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+        responses((status = 202, description = "The instance has not finished")),
+    }
+
+    /// Retries the failed steps of a failed instance.
+    rewind = post "/runtime/webhooks/durabletask/instances/{id}/rewind" {
+        need: Need::Hub(Action::Write),
+        tag = "instances", operation_id = "rewind",
+        params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+        responses((status = 202, description = "The instance has not finished")),
+    }
+
+    /// Restarts an instance with its original input, by default under a new ID.
+    restart = post "/runtime/webhooks/durabletask/instances/{id}/restart" {
+        need: Need::Hub(Action::Write),
+        tag = "instances", operation_id = "restart",
+        params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting),
+        responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`")),
+    }
+
+    /// Moves the task hub to the responding node's site and waits for completion.
+    claim = post "/runtime/webhooks/durabletask/makeprimary" {
+        need: Need::Hub(Action::Administer),
+        tag = "site", operation_id = "makeprimary",
+        params(super::openapi::Addressing),
+        responses((status = 200, description = "This site owns the task hub")),
     }
 }
 
-/// Raises an external event. The body is the event data.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}",
-    tag = "instances", operation_id = "raiseEvent",
-    params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing),
-    request_body(content = serde_json::Value),
-    responses((status = 202, description = "The event is buffered until the instance awaits it"))
-)]
 async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
     let id = call.id()?;
-    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let data = match content.json_only() {
         Ok(data) => data,
         // Like Durable Functions, report a missing or finished instance before a bad body.
@@ -74,65 +111,41 @@ async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<S
         request: None,
         name: call.name("event")?,
         input: parse_value("the event's data", Some(data))?,
+        or_start: None,
+        caller: String::new(),
     });
     accepted(&app, &call, id, command).await
 }
 
-/// Terminates an instance. Its sub-orchestrations keep running unless `recursive` is true.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate",
-    tag = "instances", operation_id = "terminate",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why, super::openapi::Terminating),
-    responses((status = 202, description = "The termination is durable"))
-)]
 async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let output = call.get("reason").map(|reason| quoted(&ingress::as_reason(reason.to_owned())));
     let recursive = call.flag("recursive")?.unwrap_or(false);
     let instance = id.as_str().to_owned();
-    let command = Command::Terminate(Terminate { instance, request: None, output, recursive });
+    let command =
+        Command::Terminate(Terminate { instance, request: None, output, recursive, caller: String::new() });
     accepted(&app, &call, id, command).await
 }
 
-/// Suspends an instance.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/instances/{id}/suspend",
-    tag = "instances", operation_id = "suspend",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
-    responses((status = 202, description = "The instance is suspended"))
-)]
 async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    let command = Command::Suspend(Suspend { instance, request: None, reason: call.reason() });
+    let command =
+        Command::Suspend(Suspend { instance, request: None, reason: call.reason(), caller: String::new() });
     accepted(&app, &call, id, command).await
 }
 
-/// Resumes a suspended instance.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/instances/{id}/resume",
-    tag = "instances", operation_id = "resume",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
-    responses((status = 202, description = "The instance has not finished"))
-)]
 async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    let command = Command::Resume(Resume { instance, request: None, reason: call.reason() });
+    let command =
+        Command::Resume(Resume { instance, request: None, reason: call.reason(), caller: String::new() });
     accepted(&app, &call, id, command).await
 }
 
-/// Retries the failed steps of a failed instance.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/instances/{id}/rewind",
-    tag = "instances", operation_id = "rewind",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
-    responses((status = 202, description = "The instance has not finished"))
-)]
 async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     if let Some(doubt) = app.hub(&call.hub()).await?.rewind_doubt(&id).await.map_err(Problem::from)? {
         return Err(Problem::from(doubt).into());
     }
@@ -140,16 +153,8 @@ async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
     accepted(&app, &call, id, command).await
 }
 
-/// Restarts an instance with its original input, by default under a new ID.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/instances/{id}/restart",
-    tag = "instances", operation_id = "restart",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting),
-    responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
-)]
 async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let id = call.id()?;
-    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
     let timeout = start::timeout(&app, &call)?;
     let Some(like) = app.api.start_like(call.hub(), id.clone()).await? else {
@@ -161,12 +166,21 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
     }
     let execution = app.api.fresh_id();
     let (target, command) = if renamed {
-        let target = parse_id(&app.node()?.new_instance_id())?;
+        let target = parse_id(&app.node()?.platform().new_instance_id())?;
         let instance = target.as_str().to_owned();
         (target, Command::StartOrchestration(StartOrchestration { instance, execution, ..like }))
     } else {
         let instance = id.as_str().to_owned();
-        (id, Command::Restart(Restart { instance, request: None, execution, recursive: false }))
+        (
+            id,
+            Command::Restart(Restart {
+                instance,
+                request: None,
+                execution,
+                recursive: false,
+                caller: String::new(),
+            }),
+        )
     };
     match app.api.submit(call.hub(), target.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &target).into()),
@@ -174,15 +188,7 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
     }
 }
 
-/// Moves the task hub to the responding node's site and waits for completion.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/makeprimary",
-    tag = "site", operation_id = "makeprimary",
-    params(super::openapi::Addressing),
-    responses((status = 200, description = "This site owns the task hub"))
-)]
 async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
-    app.allow(Action::Administer, Resource::Hub(&call.hub()))?;
     let (node, caller) = (app.node()?, app.caller()?);
     let site = node.config().location.site.clone();
     let claim = Claim { hub: call.hub(), site, app: app_of(&caller, &call)?, caller };
@@ -206,7 +212,6 @@ fn app_of(caller: &Principal, call: &Call) -> Result<Option<String>, Problem> {
 }
 
 async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> Result<StatusCode, Refused> {
-    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     match app.api.submit(call.hub(), id.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &id).into()),
         // The instance is already in that state, or has finished.

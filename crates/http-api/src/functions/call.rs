@@ -61,7 +61,7 @@ impl FromRequestParts<App> for Call {
             is_encrypted,
         };
         if let (Some(name), Ok(node)) = (call.get("taskHub"), app.node()) {
-            call.respelt_hub = node.respell_hub(name).await.map_err(unavailable)?;
+            call.respelt_hub = node.hubs().respell(name).await.map_err(unavailable)?;
         }
         Ok(call)
     }
@@ -206,7 +206,8 @@ impl<S: Send + Sync> FromRequest<S> for Content {
     async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Refused> {
         let is_json = is_json(request.headers());
         let declared = charset::declared(request.headers());
-        Ok(Self { is_json, bytes: charset::to_utf8(read(request).await?, &declared) })
+        let (head, body) = request.into_parts();
+        Ok(Self { is_json, bytes: charset::to_utf8(read(&head, body).await?, &declared) })
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `$` in a path stands for the empty key. Only entities with state are visible.
 
-use api::Entity;
+use api::{Entity, Need};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -11,7 +11,7 @@ use engine::partition::effect::Reply;
 use engine::partition::view::{EntitiesFilter, EntitiesKind};
 use http::{HeaderValue, StatusCode};
 use node::lists::States;
-use runtime::auth::{Action, Resource};
+use runtime::auth::Action;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -21,8 +21,7 @@ use super::instances::{CONTINUATION, just_after, page_size};
 use crate::entities::routes::{parse_entity, refused_of, signal_command};
 use crate::entities::{EntityFilter, not_found};
 use crate::extract::{parse_name, parse_value};
-use crate::permits::Need;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::endpoints;
 use crate::{App, cursor};
 
 /// The operation of a `DELETE`.
@@ -59,34 +58,53 @@ impl EntityStatus {
     }
 }
 
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Hub(Action::Read),
-        list_named => Need::Hub(Action::Read),
-        show => Need::Hub(Action::Read),
-        signal => Need::Hub(Action::Write),
-        delete => Need::Hub(Action::Write),
+endpoints! {
+    /// Lists entities.
+    list = get "/runtime/webhooks/durabletask/entities" {
+        need: Need::Hub(Action::Read),
+        tag = "entities", operation_id = "listEntities",
+        params(super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
+        responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page")))),
+    }
+
+    /// Lists entities with the given name.
+    list_named = get "/runtime/webhooks/durabletask/entities/{name}" {
+        need: Need::Hub(Action::Read),
+        tag = "entities", operation_id = "listEntitiesNamed",
+        params(("name" = String, Path), super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
+        responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page")))),
+    }
+
+    /// Returns an entity's state.
+    show = get "/runtime/webhooks/durabletask/entities/{name}/{key}" {
+        need: Need::Hub(Action::Read),
+        tag = "entities", operation_id = "showEntity",
+        params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
+        responses((status = 200, body = serde_json::Value)),
+    }
+
+    /// Signals an entity. A body without a JSON content type is passed as a string.
+    signal = post "/runtime/webhooks/durabletask/entities/{name}/{key}" {
+        need: Need::Hub(Action::Write),
+        tag = "entities", operation_id = "signalEntity",
+        params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing, super::openapi::Operation),
+        request_body(content = Option<serde_json::Value>),
+        responses((status = 202, description = "The signal is durable")),
+    }
+
+    /// Signals an entity to delete itself.
+    delete = delete "/runtime/webhooks/durabletask/entities/{name}/{key}" {
+        need: Need::Hub(Action::Write),
+        tag = "entities", operation_id = "deleteEntity",
+        params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
+        responses((status = 202, description = "The signal is durable")),
     }
 }
 
-/// Lists entities.
-#[route(
-    get, path = "/runtime/webhooks/durabletask/entities",
-    tag = "entities", operation_id = "listEntities",
-    params(super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
-    responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page"))))
-)]
 async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     listed(&app, &call, "@".to_owned()).await
 }
 
-/// Lists entities with the given name.
-#[route(
-    get, path = "/runtime/webhooks/durabletask/entities/{name}",
-    tag = "entities", operation_id = "listEntitiesNamed",
-    params(("name" = String, Path), super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
-    responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page"))))
-)]
 async fn list_named(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let any = parse_entity(&format!("@{}@", call.name("name")?))?;
     listed(&app, &call, any.as_str().to_owned()).await
@@ -94,7 +112,6 @@ async fn list_named(State(app): State<App>, call: Call) -> Result<Response, Refu
 
 async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refused> {
     let hub = call.hub();
-    app.allow(Action::Read, Resource::Hub(&hub))?;
     let entities = EntitiesFilter {
         prefix,
         modified_from: call.time("lastOperationTimeFrom")?,
@@ -103,9 +120,9 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
         kind: EntitiesKind::WithState,
     };
     let states = if call.flag("fetchState")?.unwrap_or(false) { States::Shown } else { States::Left };
-    let filter = EntityFilter { entities, states, locked: false };
+    let filter = EntityFilter { entities, states, locked: false, expression: None };
     let limit = page_size(call)?;
-    let name = format!("functions entities of {hub}: {filter:?}");
+    let name = cursor::list(app, &hub, format!("functions entities of {hub}: {filter:?}")).await;
     let token = call.headers.get(CONTINUATION).and_then(|token| token.to_str().ok()).unwrap_or("");
     let after = if token.is_empty() { None } else { Some(cursor::read(&name, token)?) };
     let page = app.api.entities(hub, filter, after, limit).await?;
@@ -118,28 +135,12 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
     Ok(response)
 }
 
-/// Returns an entity's state.
-#[route(
-    get, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
-    tag = "entities", operation_id = "showEntity",
-    params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
-    responses((status = 200, body = serde_json::Value))
-)]
 async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), entity(&call)?);
-    app.allow(Action::Read, Resource::Instance(&hub, id.as_instance()))?;
     let state = app.api.entity(hub, id.clone()).await?.and_then(|entity| entity.state);
     Ok(JsonBody(state.ok_or_else(|| not_found(&id))?).into_response())
 }
 
-/// Signals an entity. A body without a JSON content type is passed as a string.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
-    tag = "entities", operation_id = "signalEntity",
-    params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing, super::openapi::Operation),
-    request_body(content = Option<serde_json::Value>),
-    responses((status = 202, description = "The signal is durable"))
-)]
 async fn signal(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
     // An operation may be without a name; the entity's code sees that.
     let operation = call.get("op").map(|op| parse_name("op", op)).transpose()?.unwrap_or_default();
@@ -147,13 +148,6 @@ async fn signal(State(app): State<App>, call: Call, content: Content) -> Result<
     signaled(&app, &call, operation, input).await
 }
 
-/// Signals an entity to delete itself.
-#[route(
-    delete, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
-    tag = "entities", operation_id = "deleteEntity",
-    params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
-    responses((status = 202, description = "The signal is durable"))
-)]
 async fn delete(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     signaled(&app, &call, DELETE.to_owned(), None).await
 }
@@ -165,7 +159,6 @@ async fn signaled(
     input: Option<String>,
 ) -> Result<StatusCode, Refused> {
     let (hub, id) = (call.hub(), entity(call)?);
-    app.allow(Action::Write, Resource::Instance(&hub, id.as_instance()))?;
     let command = signal_command(app, &id, operation, input, (None, None, call.trace()));
     match app.api.submit(hub, id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. } => {

@@ -120,7 +120,9 @@ fn exposed_events(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> 
     for mut item in events {
         let (kind, task) = (item.event_type.clone(), item.task);
         match kind.as_str() {
-            "OrchestratorStarted" | "OrchestratorCompleted" | "EventUnread" => continue,
+            "OrchestratorStarted" | "OrchestratorCompleted" | "EventUnread" | crate::convert::REQUEST => {
+                continue;
+            }
             "TaskScheduled" | "SubOrchestrationInstanceCreated" => {
                 open.insert((kind, task), items.len());
             }

@@ -2,22 +2,21 @@
 //!
 //! 202 means the instance has not finished. Clients poll `Location` until the status changes.
 
-use api::Status;
+use api::{Need, Status};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use engine::time::Timestamp;
 use http::{HeaderName, HeaderValue, StatusCode, header};
-use runtime::auth::{Action, Resource};
+use runtime::auth::Action;
 use runtime::observe::codes;
 
 use super::call::{Call, unreadable};
 use super::payload::{InstanceStatus, runtime_status};
 use super::{Refused, history};
 use crate::instance_filter::{Filter, StatusFilter};
-use crate::permits::Need;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::endpoints;
 use crate::routes::instances::not_found;
 use crate::server_errors::unavailable;
 use crate::{App, cursor};
@@ -32,23 +31,26 @@ const STATUS_RETRY: &str = "5";
 /// Attempts to read status and history from the same execution.
 const READS_MAX: usize = 5;
 
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        show => Need::Hub(Action::Read),
-        list => Need::Hub(Action::Read),
+endpoints! {
+    /// Returns an instance's status: 202 until it finishes, then 200.
+    show = get "/runtime/webhooks/durabletask/instances/{id}" {
+        need: Need::Hub(Action::Read),
+        tag = "instances", operation_id = "status",
+        params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing),
+        responses((status = 200, body = InstanceStatus), (status = 202, body = InstanceStatus, description = "The instance has not finished"), (status = 500, body = InstanceStatus, description = "The instance failed and `returnInternalServerErrorOnFailure` is true")),
+    }
+
+    /// Lists instances. Send `x-ms-continuation-token` back unchanged for the next page.
+    list = get "/runtime/webhooks/durabletask/instances" {
+        need: Need::Hub(Action::Read),
+        tag = "instances", operation_id = "list",
+        params(super::openapi::Addressing, super::openapi::Filtering, super::openapi::Paging, super::openapi::Continuation),
+        responses((status = 200, body = Vec<InstanceStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page")))),
     }
 }
 
-/// Returns an instance's status: 202 until it finishes, then 200.
-#[route(
-    get, path = "/runtime/webhooks/durabletask/instances/{id}",
-    tag = "instances", operation_id = "status",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing),
-    responses((status = 200, body = InstanceStatus), (status = 202, body = InstanceStatus, description = "The instance has not finished"), (status = 500, body = InstanceStatus, description = "The instance failed and `returnInternalServerErrorOnFailure` is true"))
-)]
 async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
-    app.allow(Action::Read, Resource::Instance(&hub, &id))?;
     let input = call.flag("showInput")?.unwrap_or(true);
     let input_bytes = if input { history::BYTES_MAX } else { 0 };
     let wants_history = call.flag("showHistory")?.unwrap_or(false);
@@ -92,22 +94,14 @@ fn answered(call: &Call, status: StatusCode, body: InstanceStatus) -> Response {
     response
 }
 
-/// Lists instances. Send `x-ms-continuation-token` back unchanged for the next page.
-#[route(
-    get, path = "/runtime/webhooks/durabletask/instances",
-    tag = "instances", operation_id = "list",
-    params(super::openapi::Addressing, super::openapi::Filtering, super::openapi::Paging, super::openapi::Continuation),
-    responses((status = 200, body = Vec<InstanceStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page"))))
-)]
 async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let hub = call.hub();
-    app.allow(Action::Read, Resource::Hub(&hub))?;
     let input = call.flag("showInput")?.unwrap_or(true);
     let limit = page_size(&call)?;
     let Some(filter) = filter(&call)? else {
         return Ok(JsonBody(Vec::<InstanceStatus>::new()).into_response());
     };
-    let name = format!("functions instances of {hub}: {filter:?}");
+    let name = cursor::list(&app, &hub, format!("functions instances of {hub}: {filter:?}")).await;
     let token = call.headers.get(CONTINUATION).and_then(|token| token.to_str().ok()).unwrap_or("");
     let after = if token.is_empty() { None } else { Some(cursor::read(&name, token)?) };
     let page = app.api.instances(hub, filter, after, limit).await?;

@@ -35,12 +35,12 @@ pub(super) const BASE: &str = "/runtime/webhooks/durabletask";
 /// The routes of the Durable Functions API.
 pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
     RouteTable::new([
-        actions::routes(),
-        entities::routes(),
-        instances::routes(),
-        description::routes(),
-        purge::routes(),
-        start::routes(),
+        actions::endpoints(),
+        entities::endpoints(),
+        instances::endpoints(),
+        description::endpoints(),
+        purge::endpoints(),
+        start::endpoints(),
     ])
 });
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use api::{Instance, Status};
+use api::{Instance, Need, Status};
 use axum::Json as JsonBody;
 use axum::extract::{Request, State};
 use engine::catalog::AdminOp;
@@ -14,22 +14,21 @@ use engine::partition::effect::{Refusal, Reply};
 use http::StatusCode;
 use node::Hub;
 use peers::bulk;
-use runtime::auth::{Action, Resource};
+use runtime::auth::Action;
 use runtime::observe::codes;
 
 use super::Refused;
 use super::call::Call;
 use super::instances::filter;
 use super::payload::PurgeResult;
-use crate::extract::parse_id;
+use crate::App;
+use crate::extract::{parse_id, require_empty_body};
 use crate::instance_filter::{Filter, StatusFilter};
-use crate::permits::Need;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::endpoints;
 use crate::routes::actions::refused;
 use crate::routes::instances::not_found;
 use crate::server_errors::unavailable;
-use crate::{App, guard};
 
 /// Concurrent purges per request.
 const CONCURRENCY_MAX: usize = 64;
@@ -37,25 +36,29 @@ const CONCURRENCY_MAX: usize = 64;
 /// the request continues the purge.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        one => Need::Hub(Action::Purge),
-        many => Need::Hub(Action::Purge),
+endpoints! {
+    /// Removes a finished instance and its history.
+    one = delete "/runtime/webhooks/durabletask/instances/{id}" {
+        need: Need::Hub(Action::Purge),
+        tag = "instances", operation_id = "purge",
+        params(("id" = String, Path), super::openapi::Addressing),
+        responses((status = 200, body = PurgeResult)),
+    }
+
+    /// Purges the finished instances that match a filter.
+    many = delete "/runtime/webhooks/durabletask/instances" {
+        need: Need::Hub(Action::Purge),
+        tag = "instances", operation_id = "purgeMany",
+        params(super::openapi::Addressing, super::openapi::Purging),
+        responses((status = 200, body = PurgeResult, description = "The number purged. Repeat the request if `isComplete` is false")),
     }
 }
 
-/// Removes a finished instance and its history.
-#[route(
-    delete, path = "/runtime/webhooks/durabletask/instances/{id}",
-    tag = "instances", operation_id = "purge",
-    params(("id" = String, Path), super::openapi::Addressing),
-    responses((status = 200, body = PurgeResult))
-)]
 async fn one(State(app): State<App>, call: Call, request: Request) -> Result<JsonBody<PurgeResult>, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
-    app.allow(Action::Purge, Resource::Instance(&hub, &id))?;
     call.has_only(&["taskHub", "connection", "code"])?;
-    guard::require_empty_body(request).await?;
+    let (head, body) = request.into_parts();
+    require_empty_body(&head, body).await?;
     match purge(&app, hub.clone(), id.clone(), None).await? {
         0 => match app.api.instance(hub, id.clone()).await? {
             Some(_) => {
@@ -80,22 +83,15 @@ const PARAMETERS: [&str; 7] = [
     "code",
 ];
 
-/// Purges the finished instances that match a filter.
-#[route(
-    delete, path = "/runtime/webhooks/durabletask/instances",
-    tag = "instances", operation_id = "purgeMany",
-    params(super::openapi::Addressing, super::openapi::Purging),
-    responses((status = 200, body = PurgeResult, description = "The number purged. Repeat the request if `isComplete` is false"))
-)]
 async fn many(
     State(app): State<App>,
     call: Call,
     request: Request,
 ) -> Result<JsonBody<PurgeResult>, Refused> {
     let hub = call.hub();
-    app.allow(Action::Purge, Resource::Hub(&hub))?;
     call.has_only(&PARAMETERS)?;
-    guard::require_empty_body(request).await?;
+    let (head, body) = request.into_parts();
+    require_empty_body(&head, body).await?;
     if call.time("createdTimeFrom")?.is_none() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "createdTimeFrom is missing").into());
     }
@@ -157,7 +153,9 @@ async fn reached(hub: &Hub, filter: &Filter, matches: Vec<Instance>) -> Result<V
             return Ok(Some(instance));
         }
         let Some(view) = hub.instance(&parse_id(&instance.id)?, false).await? else { return Ok(None) };
-        Ok::<_, Problem>(hub.is_reached_by_purge(&view, search).await?.then_some(instance))
+        Ok::<_, Problem>(
+            hub.is_reached_by_purge(&view, (false, &|it| search.matches(it))).await?.then_some(instance),
+        )
     });
     Ok(kept.await?.into_iter().flatten().collect())
 }

@@ -27,9 +27,9 @@ fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
         segments.push("$");
     }
     let mut routed = TABLE
-        .permits
+        .routes
         .iter()
-        .find_map(|(_, route, _)| filled(route, &segments))
+        .find_map(|route| filled(route.path, &segments))
         .filter(|routed| routed != path)?;
     routed.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
     let mut parts = uri.clone().into_parts();

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use api::Status;
+use api::{Need, Status};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -12,54 +12,48 @@ use engine::id::{EntityId, InstanceId};
 use engine::partition::command::{Command, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
 use http::StatusCode;
-use node::queued::QueueRequest;
-use runtime::auth::{Action, Resource};
+use node::hub::queue_request::QueueRequest;
+use runtime::auth::Action;
 use runtime::observe::codes;
 
 use super::Refused;
 use super::call::{Call, Content, unreadable};
-#[cfg(test)]
-use super::payload::CheckStatus;
 use super::payload::{InstanceStatus, started};
 use crate::App;
 use crate::extract::{parse_id, parse_name, parse_value};
-use crate::permits::Need;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::endpoints;
 use crate::routes::actions::refused;
 use crate::routes::instances::wire_number;
 
 /// The longest ID that Durable Functions accepts, in characters.
 const ID_LENGTH_MAX: usize = 256;
 
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        start => Need::Hub(Action::Write),
-        start_as => Need::Hub(Action::Write),
+endpoints! {
+    /// Starts an instance with a generated ID. The optional JSON body is its input.
+    start = post "/runtime/webhooks/durabletask/orchestrators/{name}" {
+        need: Need::Hub(Action::Write),
+        tag = "orchestrators", operation_id = "start",
+        params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
+        request_body(content = Option<serde_json::Value>),
+        responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`")),
+    }
+
+    /// Starts an instance with the given ID.
+    start_as = post "/runtime/webhooks/durabletask/orchestrators/{name}/{id}" {
+        need: Need::Hub(Action::Write),
+        tag = "orchestrators", operation_id = "startAs",
+        params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
+        request_body(content = Option<serde_json::Value>),
+        responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`")),
     }
 }
 
-/// Starts an instance with a generated ID. The optional JSON body is its input.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/orchestrators/{name}",
-    tag = "orchestrators", operation_id = "start",
-    params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
-    request_body(content = Option<serde_json::Value>),
-    responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
-)]
 async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
-    let id = parse_id(&app.node()?.new_instance_id())?;
+    let id = parse_id(&app.node()?.platform().new_instance_id())?;
     begin(app, call, id, content).await
 }
 
-/// Starts an instance with the given ID.
-#[route(
-    post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}",
-    tag = "orchestrators", operation_id = "startAs",
-    params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
-    request_body(content = Option<serde_json::Value>),
-    responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
-)]
 async fn start_as(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
     let id = chosen_id(&call)?;
     begin(app, call, id, content).await
@@ -79,7 +73,6 @@ fn chosen_id(call: &Call) -> Result<InstanceId, Refused> {
 
 async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result<Response, Refused> {
     let hub = call.hub();
-    app.allow(Action::Write, Resource::Instance(&hub, &id))?;
     let timeout = timeout(&app, &call)?;
     let command = Command::StartOrchestration(StartOrchestration {
         instance: id.as_str().to_owned(),
@@ -92,6 +85,7 @@ async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result
         scheduled_start: None,
         reuse: Some(finished_ones()),
         trace: call.trace(),
+        caller: String::new(),
     });
     if let Reply::Refused(refusal) = app.api.submit(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id).into());

@@ -210,7 +210,7 @@ async fn openapi_document_matches_the_routes() {
     let api = Api::start().await;
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     let described = document["paths"].as_object().expect("there are paths");
-    assert!(TABLE.permits.iter().all(|(_, path, _)| described.contains_key(path)));
+    assert!(TABLE.routes.iter().all(|it| described.contains_key(it.path)));
     for (path, item) in described {
         let concrete = path.replace("{name}", "Order").replace("{id}", "running").replace("{event}", "go");
         let concrete = concrete.replace("{key}", "k");

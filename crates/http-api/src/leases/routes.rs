@@ -1,139 +1,102 @@
 //! Handlers for app leases.
 
-#[cfg(test)]
-use api::LeaseMoved;
-use api::{HubLease, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
-use engine::catalog::{AdminOp, Command, Lease, LeasePolicy, NoteReturn};
+use api::{
+    AbortLeaseMove, ApproveFailback, HubLease, LeaseMoved, LeaseOutlook, LeaseReceiptList, ListLeaseChanges,
+    MoveLease, MoveMode, SCHEMA, ShowLease, ShowLeaseOutlook,
+};
+use engine::catalog::{AdminOp, Command, Gate, Lease, LeasePolicy, NoteReturn};
 use engine::id::HubId;
 use http::StatusCode;
-use node::catalog::layout::Layout;
 use node::leases::status::LeaseStatus;
-use operations::admin::lease_policy::{check_new_sites, check_site, merge_policy, set_policy_command};
+use node::replicas::inspector::VotersOf;
+use operations::admin::lease_policy::{
+    check_new_sites, check_policy, check_site, check_workers_remain, merge_policy, set_policy_command,
+};
 use operations::admin::{lease_move, lease_views};
+use operations::prediction::{Facts, Predictor};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use crate::App;
-use crate::extract::{HubPath, Json, OptionalJson};
-use crate::permits::Need;
+use crate::adapter::{Call, Success, route};
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
+use crate::route_table::Route;
 use crate::stale_reads::ReadMode;
 
 /// Attempts to set a policy while the lease changes concurrently.
 const POLICY_TRIES_MAX: usize = 5;
 
 pub(crate) fn routes() -> Vec<Route> {
-    declare_routes! {
-        show => Need::Hub(Action::Read),
-        changes => Need::Hub(Action::Read),
-        start => Need::Hub(Action::Administer),
-        abort => Need::Hub(Action::Administer),
-        policy => Need::Hub(Action::Administer),
-        approve => Need::Hub(Action::Administer),
-    }
+    vec![
+        route(show),
+        route(outlook),
+        route(changes),
+        route(start),
+        route(abort),
+        route(policy),
+        route(approve),
+    ]
 }
 
-/// Returns a task hub's app lease.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/lease",
-    tag = "lease", operation_id = "showLease",
-    params(("hub" = String, Path), AgeMax),
-    responses((status = 200, body = HubLease))
-)]
-async fn show(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    read_mode: ReadMode,
-) -> Result<JsonBody<HubLease>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
+async fn show(app: App, ShowLease { hub }: ShowLease, read_mode: ReadMode) -> Result<HubLease, Problem> {
     let (status, as_of) = read_mode.read_catalog(&app, app.api.read_lease_status(hub.clone())).await?;
-    Ok(JsonBody(HubLease { as_of, ..lease_views::lease(&status.lease, &hub) }))
+    Ok(HubLease { as_of, ..lease_views::lease(&status.lease, &hub) })
 }
 
-/// Lists the receipts of lease changes.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/lease/changes",
-    tag = "lease", operation_id = "listLeaseChanges",
-    params(("hub" = String, Path), AgeMax),
-    responses((status = 200, body = LeaseReceiptList))
-)]
+async fn outlook(app: App, ShowLeaseOutlook { hub }: ShowLeaseOutlook) -> Result<LeaseOutlook, Problem> {
+    let (lease, node) = (app.api.read_lease_status(hub.clone()).await?.lease, app.node()?);
+    let mut outlook = LeaseOutlook { schema: SCHEMA, ..LeaseOutlook::default() };
+    if node.catalog().cached().nodes.iter().any(|it| it.site != lease.owner) {
+        let layout = app.api.layout_with(VotersOf::All).await?;
+        outlook.failover =
+            Predictor::new(&layout, &Facts::gather(node, &layout, Some(&hub)).await).failover(&hub);
+    }
+    if !lease.is_every_sites() && lease.policy.preferred.as_ref().is_some_and(|it| it != lease.given().1.site)
+    {
+        let report = node.reports().work_reports(&[app.hub(&hub).await?]).await.pop();
+        outlook.failback = Some(match report.and_then(|it| it.failback) {
+            _ if lease.policy.fail_back.is_none() => Gate::Policy.to_string(),
+            gate => gate.unwrap_or_else(|| "its conditions are being checked".to_owned()),
+        });
+    }
+    Ok(outlook)
+}
+
 async fn changes(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
+    app: App,
+    ListLeaseChanges { hub }: ListLeaseChanges,
     read_mode: ReadMode,
-) -> Result<JsonBody<LeaseReceiptList>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
+) -> Result<LeaseReceiptList, Problem> {
     let read = Box::pin(async {
         let status = app.api.read_lease_status(hub.clone()).await?;
         Ok(app.node()?.catalog().lease_and_changes(HubId(status.lease.hub)).await?)
     });
     let ((_, changes), as_of) = read_mode.read_catalog(&app, read).await?;
     let changes = changes.iter().map(lease_views::receipt).collect();
-    Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes, as_of }))
+    Ok(LeaseReceiptList { schema: SCHEMA, hub, changes, as_of })
 }
 
-/// Moves the lease to another site or app.
-///
-/// Waits for completion, or returns 202 if the move is still in progress.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/lease/move",
-    tag = "lease", operation_id = "moveLease",
-    request_body = NewLeaseMove,
-    params(("hub" = String, Path)),
-    responses((status = 200, body = LeaseMoved), (status = 202, body = LeaseMoved))
-)]
-async fn start(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    OptionalJson(new): OptionalJson<NewLeaseMove>,
-) -> Result<Response, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
-    if new.seconds_max.is_some_and(|seconds| !(1..=3_600).contains(&seconds)) {
-        return Err(Problem::new(&codes::BODY_INVALID, "seconds_max must be 1 to 3600"));
+async fn start(app: App, MoveLease { hub, body: new }: MoveLease) -> Result<Success<LeaseMoved>, Problem> {
+    if new.seconds_max.is_some_and(|seconds| !api::LEASE_MOVE_SECONDS.contains(&seconds)) {
+        let (min, max) = api::LEASE_MOVE_SECONDS.into_inner();
+        return Err(Problem::new(&codes::BODY_INVALID, format!("seconds_max must be {min} to {max}")));
     }
     let is_dry = new.mode == MoveMode::DryRun;
     let moved = lease_move::move_lease(app.node()?, &app.caller()?, &hub, new).await?;
     let status = if is_dry || moved.receipt.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
-    Ok((status, JsonBody(moved)).into_response())
+    Ok(Success::with_status(status, moved))
 }
 
-/// Aborts the move in progress.
-///
-/// The lease returns to its owner.
-#[route(
-    delete, path = "/api/v1/hubs/{hub}/lease/move",
-    tag = "lease", operation_id = "giveUpLeaseMove",
-    params(("hub" = String, Path)),
-    responses((status = 200, body = HubLease))
-)]
-async fn abort(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+async fn abort(app: App, AbortLeaseMove { hub }: AbortLeaseMove) -> Result<HubLease, Problem> {
     let lease = lease_move::abort(app.node()?, &app.caller()?, &hub).await?;
-    Ok(JsonBody(lease_views::lease(&lease, &hub)))
+    Ok(lease_views::lease(&lease, &hub))
 }
 
-/// Changes the lease policy.
-///
-/// Omitted fields are unchanged.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/lease/policy",
-    tag = "lease", operation_id = "setLeasePolicy",
-    request_body = NewLeasePolicy,
-    params(("hub" = String, Path)),
-    responses((status = 200, body = HubLease))
-)]
 async fn policy(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Json(new): Json<NewLeasePolicy>,
-) -> Result<JsonBody<HubLease>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    app: App,
+    api::SetLeasePolicy { hub, body: new }: api::SetLeasePolicy,
+    call: Call,
+) -> Result<HubLease, Problem> {
     let LeaseStatus { mut lease, layout, .. } = app.api.read_lease_status(hub.clone()).await?;
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
     let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
@@ -144,14 +107,19 @@ async fn policy(
     if wanted == lease.policy {
         taken_back.iter().try_for_each(|site| check_site(&layout, site))?;
     }
+    check_policy(&hub, &wanted)?;
     check_new_sites(&layout, &lease.policy, &wanted)?;
+    if wanted.is_every_sites() && !wanted.drained.is_empty() {
+        let reports = app.node()?.reports().work_reports(&[app.hub(&hub).await?]).await;
+        reports.iter().try_for_each(|report| check_workers_remain(&hub, &lease, &wanted, report))?;
+    }
     if asked_by(&wanted).is_some_and(|url| Some(url) != asked_by(&lease.policy)) {
         // Nodes call this URL from inside their network, which needs cluster-wide permission.
         app.allow(Action::Administer, Resource::Node)?;
     }
     // A no-op succeeds even in a locked cluster, so that a site drain can proceed.
     if wanted != lease.policy {
-        app.check_lock(AdminOp::SetLeasePolicy, &lease.hub.to_string(), is_dry).await?;
+        call.check_lock(&lease.hub.to_string()).await?;
     }
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
@@ -159,9 +127,9 @@ async fn policy(
         if !lease.is_every_sites() && wanted.is_every_sites() {
             app.note(AdminOp::LetEverySiteWork, &hub, String::new()).await?;
         }
-        lease = set_policy(&app, &layout, lease, wanted).await?;
+        lease = set_policy(&app, lease, wanted).await?;
     }
-    Ok(JsonBody(lease_views::lease(&lease, &hub)))
+    Ok(lease_views::lease(&lease, &hub))
 }
 
 fn asked_by(policy: &LeasePolicy) -> Option<&str> {
@@ -169,15 +137,10 @@ fn asked_by(policy: &LeasePolicy) -> Option<&str> {
 }
 
 /// Replaces the policy that was read. Retries if only the rest of the lease changed, as in an automatic move.
-pub(super) async fn set_policy(
-    app: &App,
-    layout: &Layout,
-    mut read: Lease,
-    wanted: LeasePolicy,
-) -> Result<Lease, Problem> {
+pub(super) async fn set_policy(app: &App, mut read: Lease, wanted: LeasePolicy) -> Result<Lease, Problem> {
     let mut tries = 1;
     loop {
-        let command = set_policy_command(layout, &read, wanted.clone());
+        let command = set_policy_command(&read, wanted.clone());
         let refused = match lease_move::change(app.node()?, &app.caller()?, Command::SetLeasePolicy(command))
             .await
             .map_err(Problem::from)
@@ -195,20 +158,10 @@ pub(super) async fn set_policy(
     }
 }
 
-/// Approves a pending failback.
-///
-/// It starts once all other conditions hold.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/lease/approve",
-    tag = "lease", operation_id = "approveLeaseReturn",
-    params(("hub" = String, Path)),
-    responses((status = 200, body = HubLease))
-)]
-async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
-    app.allow(Action::Administer, Resource::Hub(&hub))?;
+async fn approve(app: App, ApproveFailback { hub }: ApproveFailback) -> Result<HubLease, Problem> {
     let lease = app.api.read_lease_status(hub.clone()).await?.lease;
     let by = app.caller()?.name().to_owned();
     let command = NoteReturn { hub: lease.hub, version: lease.version, is_approved: true, by };
     let lease = lease_move::change(app.node()?, &app.caller()?, Command::NoteReturn(command)).await?;
-    Ok(JsonBody(lease_views::lease(&lease, &hub)))
+    Ok(lease_views::lease(&lease, &hub))
 }

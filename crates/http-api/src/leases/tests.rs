@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use engine::catalog::{
-    Command, CredentialView, GrantLease, Lease, LeaseCause, LeaseMove, MoveLease, NodeView, NoteReturn,
-    Party, Role,
+    Command, CredentialView, GrantLease, Lease, LeaseMove, LeaseOwner, MoveLease, NodeView, NoteReturn, Role,
 };
 use engine::id::NodeId;
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
 use node::leases::claim::Claim;
 use node::leases::preflight::Preflight;
@@ -34,13 +34,13 @@ async fn standby() -> Api {
 }
 
 async fn lease_of(api: &Api) -> Lease {
-    api.node.read_lease_status("orders").await.unwrap().unwrap().lease
+    api.node.leases().status("orders").await.unwrap().unwrap().lease
 }
 
 async fn begin_move(api: &Api, to: &str, cause: LeaseCause) {
     let Lease { hub, version, .. } = lease_of(api).await;
     let command = MoveLease { hub, version, to: to.to_owned(), cause: cause.into(), ..MoveLease::default() };
-    api.node.change_lease(Command::MoveLease(command)).await.unwrap();
+    api.node.catalog().change_lease(Command::MoveLease(command)).await.unwrap();
 }
 
 /// Waits for a move and completes it.
@@ -143,7 +143,7 @@ async fn dry_run_reports_blockers_and_changes_nothing() {
 #[test]
 fn replica_on_an_unreachable_node_cannot_lead_even_if_its_site_is_up() {
     let mut status = three_sites();
-    let to = Party { site: "north", app: "" };
+    let to = LeaseOwner { site: "north", app: "" };
     let empty = NodeView { id: NodeId(9), ..status.layout.nodes[2].clone() };
     status.layout.nodes.push(empty);
     status.up.insert(NodeId(9));
@@ -201,7 +201,7 @@ async fn move_from_a_named_site_does_not_take_the_hub_from_another() {
 async fn a_hub_that_is_released_goes_to_a_site_with_workers() {
     let api = standby().await;
     let (hub, sites) = (api.hub("orders").await, ["west", "north"].map(str::to_owned));
-    let choice = async || api.node.first_with_workers(&hub, &sites, "").await.unwrap();
+    let choice = async || api.node.leases().first_with_workers(&hub, &sites, "").await.unwrap();
     assert_eq!(choice().await, "west");
     let _worker = hub.connect(Worker::of_all(PerKind { turns: 1, activities: 1, batches: 1 }, "north"));
     until(async || choice().await == "north").await;
@@ -294,10 +294,10 @@ async fn omitted_policy_fields_are_unchanged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policy_update_survives_a_concurrent_move_but_not_a_concurrent_update() {
     let api = standby().await;
-    let (read, layout) = (lease_of(&api).await, api.node.layout().await.unwrap());
+    let read = lease_of(&api).await;
     let prefer = |site: &str| {
         let wanted = engine::catalog::LeasePolicy { preferred: Some(site.to_owned()), ..read.policy.clone() };
-        super::routes::set_policy(&api.app, &layout, read.clone(), wanted)
+        super::routes::set_policy(&api.app, read.clone(), wanted)
     };
     begin_move(&api, "west", LeaseCause::HandOver).await;
     grant(&api).await;
@@ -432,7 +432,7 @@ fn one_move_at_a_time() {
     let mut status = three_sites();
     status.lease.moving = Some(LeaseMove { to: "north".to_owned(), ..LeaseMove::default() });
     assert_eq!(
-        handover::check_site_eligible(&status, Party { site: "west", app: "" }).blockers,
+        handover::check_site_eligible(&status, LeaseOwner { site: "west", app: "" }).blockers,
         [handover::Blocker::MoveInProgress(r#"site "north""#.to_owned())]
     );
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use api::{NewHub, OnNondeterminism, Status};
 use engine::catalog::{self, HubView, Lease, Mode, Survive};
+use futures_util::future::{join_all, try_join_all};
 use node::catalog::layout::{Layout, ReplicasWanted};
 use node::{Hub, HubError};
 use operations::admin::convert::{mode_of, survive_of};
-use operations::admin::{locks, placement, warnings};
+use operations::admin::{lease_policy, locks, placement, warnings};
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 
@@ -20,13 +21,20 @@ use crate::server_errors::from_hub;
 /// Longer than an election. After it, a hub is returned without counts.
 const COUNTS_WITHIN: Duration = Duration::from_secs(3);
 
+/// Whether a hub's freezes are read with its counts. They take a second query to each partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freezes {
+    Read,
+    Skip,
+}
+
 impl NodeApi {
     /// All hubs by name, deleted ones too.
     pub(crate) fn hubs(&self) -> Answer<'_, Vec<api::Hub>> {
         Box::pin(async {
             let node = self.node()?;
             let (leases, views) = tokio::try_join!(biased; node.catalog().leases(), node.catalog().hubs())?;
-            Ok(futures_util::future::join_all(views.iter().map(|view| self.with_counts(view, &leases))).await)
+            Ok(self.describe(&views, &leases).await)
         })
     }
 
@@ -34,12 +42,14 @@ impl NodeApi {
     pub fn cached_hub(&self, name: String) -> Answer<'_, Option<api::Hub>> {
         Box::pin(async move {
             let node = self.node()?;
-            let known = node.catalog().cached();
             // A single node can always read its catalog.
-            let hubs =
-                if node.is_one_of_several() { known.hubs.clone() } else { node.catalog().hubs().await? };
-            let Some(view) = hubs.into_iter().find(|hub| hub.name == name) else { return Ok(None) };
-            Ok(Some(self.with_counts(&view, &[]).await))
+            let view = if node.gateway().is_clustered() {
+                node.catalog().cached().hubs.iter().find(|hub| hub.name == name).cloned()
+            } else {
+                node.catalog().hub(&name).await?
+            };
+            let Some(view) = view else { return Ok(None) };
+            Ok(Some(self.with_counts(&view, Freezes::Read).await))
         })
     }
 
@@ -47,11 +57,14 @@ impl NodeApi {
     pub(crate) fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
             let app = new.app.clone().unwrap_or_default();
-            let limits =
-                self.node()?.first_limits(new.on_nondeterminism.map(OnNondeterminism::holds)).await?;
-            let options = node::HubOptions { app, follow_workers: new.follow_workers, limits };
-            let created =
-                self.node()?.create_leased_hub(&new.name, self.with_defaults(&new), options, &by).await;
+            let limits = node::first_limits(new.on_nondeterminism.is_none_or(OnNondeterminism::holds));
+            let ownership = lease_policy::to_ownership(new.ownership.unwrap_or_default());
+            let options = node::HubOptions { app, follow_workers: new.follow_workers, ownership, limits };
+            let created = self
+                .node()?
+                .hub_admin()
+                .create_with_options(&new.name, self.with_defaults(&new), options, &by)
+                .await;
             created?;
             self.shown(&new.name).await.map_err(Problem::after_change)
         })
@@ -63,11 +76,11 @@ impl NodeApi {
             let (divided, wanted) = self.with_defaults(&new);
             let hub = self
                 .node()?
-                .new_hub(&new.name, divided, (wanted, &layout))
+                .hub_admin()
+                .create_command(&new.name, divided, (wanted, &layout))
                 .await
                 .map_err(|it| from_hub(&it))?;
-            let limits =
-                self.node()?.first_limits(new.on_nondeterminism.map(OnNondeterminism::holds)).await?;
+            let limits = node::first_limits(new.on_nondeterminism.is_none_or(OnNondeterminism::holds));
             Ok(catalog::CreateHub { limits, ..hub })
         })
     }
@@ -80,7 +93,11 @@ impl NodeApi {
         by: String,
     ) -> Answer<'_, api::Hub> {
         Box::pin(async move {
-            let upload = self.node()?.upload_and_delete_hub(&name, allow_incomplete_backup, &by).await?;
+            let upload = self
+                .node()?
+                .last_uploads()
+                .upload_and_delete_hub(&name, allow_incomplete_backup, &by)
+                .await?;
             let mut hub = self.shown(&name).await.map_err(Problem::after_change)?;
             hub.warnings
                 .extend(upload.warning().map(|why| warnings::warning(&codes::BACKUP_INCOMPLETE, why)));
@@ -91,9 +108,9 @@ impl NodeApi {
     /// Reverses a soft delete.
     pub(crate) fn undelete_hub(&self, name: String, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
-            self.node()?.undelete_hub(&name, &by).await?;
+            self.node()?.hub_admin().undelete(&name, &by).await?;
             let frozen = match self.backup() {
-                Ok(backup) => backup.resume(&name).await,
+                Ok(backup) => backup.freezer.resume(&name).await,
                 Err(_) => None,
             };
             let mut hub = self.shown(&name).await.map_err(Problem::after_change)?;
@@ -105,31 +122,45 @@ impl NodeApi {
     /// A hub that has just been changed.
     async fn shown(&self, name: &str) -> Result<api::Hub, Problem> {
         let node = self.node()?;
-        let view = node.catalog().hubs().await?.into_iter().find(|hub| hub.name == name);
-        let view = view.ok_or_else(|| from_hub(&HubError::NotFound(name.to_owned())))?;
-        Ok(self.with_counts(&view, &node.catalog().leases().await?).await)
+        let view = node.catalog().hub(name).await?;
+        let mut shown = self.describe(view.as_slice(), &node.catalog().leases().await?).await;
+        shown.pop().ok_or_else(|| from_hub(&HubError::NotFound(name.to_owned())))
+    }
+
+    async fn describe(&self, views: &[HubView], leases: &[Lease]) -> Vec<api::Hub> {
+        let counted = join_all(views.iter().map(|view| self.with_counts(view, Freezes::Read)));
+        self.with_owners(views, leases, counted).await
+    }
+
+    /// Adds the owner and the workers to the hubs that `counted` yields, one for each view. Each node is asked once.
+    pub(crate) async fn with_owners(
+        &self,
+        views: &[HubView],
+        leases: &[Lease],
+        counted: impl Future<Output = Vec<api::Hub>>,
+    ) -> Vec<api::Hub> {
+        let Some(node) = self.node.get() else { return counted.await };
+        let open = Vec::from_iter(views.iter().filter_map(|view| node.hub_registry().by_id(view.id)));
+        let (mut hubs, reports) = tokio::join!(counted, Box::pin(node.reports().work_reports(&open)));
+        let mut reports = BTreeMap::from_iter(open.iter().map(|hub| hub.id()).zip(reports));
+        let leases = BTreeMap::from_iter(leases.iter().map(|lease| (lease.hub, lease)));
+        for (hub, view) in hubs.iter_mut().zip(views) {
+            let Some(lease) = leases.get(&view.id.0) else { continue };
+            hub.owner = Some(convert::owner(lease));
+            hub.workers = reports.remove(&view.id).map(|it| convert::workers(it, lease)).unwrap_or_default();
+        }
+        hubs
     }
 
     /// Omits the counts of an unavailable hub, so that one hub cannot fail a list.
-    pub(crate) async fn with_counts(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
-        let open = match view.deleted {
-            Some(_) => None,
-            None => self.hub(&view.name).await.ok(),
-        };
-        let (shown, report) = match open.as_ref().zip(self.node.get()) {
-            Some((hub, node)) => {
-                let counts = tokio::time::timeout(COUNTS_WITHIN, counted(hub, view));
-                let (counts, mut reports) =
-                    tokio::join!(counts, Box::pin(node.work_reports(open.as_slice())));
-                (counts.ok(), reports.pop())
-            }
-            None => (None, None),
-        };
-        let shown = shown.and_then(Result::ok).unwrap_or_else(|| convert::hub(view, None));
-        let lease = leases.iter().find(|lease| lease.hub == view.id.0);
-        let workers = report.zip(lease).map(|(report, lease)| convert::workers(report, lease));
-        let (owner, workers) = (lease.map(convert::owner), workers.unwrap_or_default());
-        api::Hub { owner, workers, ..shown }
+    pub(crate) async fn with_counts(&self, view: &HubView, with: Freezes) -> api::Hub {
+        if view.deleted.is_none()
+            && let Ok(hub) = self.hub(&view.name).await
+            && let Ok(Ok(shown)) = tokio::time::timeout(COUNTS_WITHIN, counted(&hub, view, with)).await
+        {
+            return shown;
+        }
+        convert::hub(view, None)
     }
 
     /// Fills in a new hub's defaults from the node's settings.
@@ -150,11 +181,12 @@ impl NodeApi {
 }
 
 /// A hub with its instance counts by status, stuck work, and whether locks are held.
-async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
+async fn counted(hub: &Hub, view: &HubView, with: Freezes) -> Result<api::Hub, Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
     let (mut held, mut stuck, mut stuck_entities, mut has_locks) = (0, 0, 0, false);
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
-    let (all, freezes) = tokio::join!(biased; futures_util::future::try_join_all(asked), freezes(hub));
+    let freezes = async { if with == Freezes::Read { freezes(hub).await } else { Vec::new() } };
+    let (all, freezes) = tokio::join!(biased; try_join_all(asked), freezes);
     for counts in all? {
         held += counts.held;
         stuck += counts.stuck;
@@ -171,6 +203,6 @@ async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
 /// The freeze reasons of the partitions that respond.
 async fn freezes(hub: &Hub) -> Vec<String> {
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.maintenance(partition));
-    let statuses = futures_util::future::join_all(asked).await.into_iter().flatten();
+    let statuses = join_all(asked).await.into_iter().flatten();
     Vec::from_iter(statuses.flat_map(|status| status.state.freezes).collect::<BTreeSet<_>>())
 }

@@ -1,10 +1,11 @@
 //! Commands and reads of instances and entities, shared by the admin API and the Durable Functions API.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Entity, SCHEMA};
 use engine::id::{EntityId, InstanceId};
-use engine::partition::command::{Command, StartOrchestration};
+use engine::partition::command::{Command, OperationResult, RequestId, StartOrchestration};
 use engine::partition::effect::Reply;
 use engine::partition::view::InstanceView;
 use node::Hub;
@@ -25,19 +26,41 @@ impl NodeApi {
     /// Proposes a command to the instance's partition.
     pub(crate) fn submit(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
         Box::pin(async move {
-            self.check_id(&id)?;
             let hub = match &command {
-                Command::StartOrchestration(_) | Command::SignalEntity(_) => self.node()?.hub(&hub).await?,
+                Command::StartOrchestration(_) | Command::SignalEntity(_) => {
+                    self.node()?.hubs().get_or_create(&hub).await?
+                }
                 _ => self.hub(&hub).await?,
             };
-            hub.submit(&id, command).await.map_err(unavailable)
+            hub.submit(&id, crate::signed(command)).await.map_err(unavailable)
         })
+    }
+
+    /// The hub for an entity call or an event with a start. Like a signal or a start, they may create it.
+    pub(crate) fn hub_with_replies(&self, name: String) -> Answer<'_, Arc<Hub>> {
+        Box::pin(async move {
+            let hub = self.node()?.hubs().get_or_create(&name).await?;
+            hub.check_replies_supported().map_err(|why| Problem::new(&codes::NODES_OLDER, why))?;
+            Ok(hub)
+        })
+    }
+
+    /// The result of an entity call, unless `timeout` passes or the node drains first.
+    pub(crate) fn call_result<'a>(
+        &'a self,
+        hub: &'a Hub,
+        entity: &'a EntityId,
+        request: &'a RequestId,
+        timeout: Duration,
+    ) -> Answer<'a, Option<OperationResult>> {
+        let mut draining = self.draining.subscribe();
+        let until = async move { _ = tokio::time::timeout(timeout, draining.wait_for(|it| *it)).await };
+        Box::pin(async move { hub.call_result(entity, request, until).await.map_err(unavailable) })
     }
 
     /// An instance, values included.
     pub(crate) fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<api::Instance>> {
         Box::pin(async move {
-            self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await?;
             Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
@@ -64,7 +87,6 @@ impl NodeApi {
     /// Builds a start command with exactly this instance's name, version, input and tags.
     pub(crate) fn start_like(&self, hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>> {
         Box::pin(async move {
-            self.check_id(&id)?;
             let found = self.hub(&hub).await?.instance(&id, true).await?;
             Ok(found.map(ingress::start_like))
         })
@@ -78,7 +100,6 @@ impl NodeApi {
         timeout: Duration,
     ) -> Answer<'_, Option<api::Instance>> {
         Box::pin(async move {
-            self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let found = self.wait_until_ended(&hub, &id, timeout).await?;
             Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
@@ -105,7 +126,6 @@ impl NodeApi {
         limit: usize,
     ) -> Answer<'_, Option<api::History>> {
         Box::pin(async move {
-            self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let (place, before) = cursor::history_place(after.as_deref())?;
             let Some(page) = hub.history(&id, place, limit).await? else {
@@ -122,10 +142,7 @@ impl NodeApi {
 
     /// An entity with its state.
     pub(crate) fn entity(&self, hub: String, id: EntityId) -> Answer<'_, Option<Entity>> {
-        Box::pin(async move {
-            self.check_id(id.as_instance())?;
-            entities::show(&*self.hub(&hub).await?, &id).await
-        })
+        Box::pin(async move { entities::show(&*self.hub(&hub).await?, &id).await })
     }
 
     /// Lists entities after a position from an earlier page.
@@ -137,12 +154,6 @@ impl NodeApi {
         limit: usize,
     ) -> Answer<'_, EntityPage> {
         Box::pin(async move { entities::list(&*self.hub(&hub).await?, filter, after, limit).await })
-    }
-
-    /// Rejects an ID that is too long for the cluster version. An older node would drop or misread the request.
-    fn check_id(&self, id: &InstanceId) -> Result<(), Problem> {
-        let parsed = InstanceId::parse_in(self.node()?.gateway().agreed().cluster_version(), id.as_str());
-        parsed.map(drop).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
     }
 
     async fn wait_until_ended(
@@ -158,7 +169,7 @@ impl NodeApi {
         let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
         loop {
             let read = hub.instance(id, true).await;
-            node.check_open(hub).await?;
+            node.hubs().check_open(hub).await?;
             let Some(view) = read? else { return Ok(None) };
             if view.status.is_terminal() {
                 return Ok(Some(view));

@@ -4,7 +4,7 @@
 //! early so that no caller delays it.
 
 mod cluster;
-mod hubs;
+pub(crate) mod hubs;
 mod instances;
 
 use std::net::SocketAddr;
@@ -135,7 +135,7 @@ impl NodeApi {
 
     /// Opens an existing hub. Reading a mistyped name must not create one.
     pub(crate) fn hub<'a>(&'a self, name: &'a str) -> Answer<'a, Arc<Hub>> {
-        Box::pin(async move { Ok(self.node()?.known_hub(name).await?) })
+        Box::pin(async move { Ok(self.node()?.hubs().get(name).await?) })
     }
 
     /// Whether queries work.
@@ -147,12 +147,12 @@ impl NodeApi {
     pub(crate) fn has_halted(&self) -> bool {
         self.node
             .get()
-            .is_some_and(|node| !node.is_one_of_several() && node.metrics().log.poisoned.get() != 0)
+            .is_some_and(|node| !node.gateway().is_clustered() && node.metrics().log.poisoned.get() != 0)
     }
 
     /// Whether the node holds its node lease and is still a member.
     pub(crate) fn serves(&self) -> bool {
-        self.node.get().is_none_or(|node| node.serves()) && !self.is_removed()
+        self.node.get().is_none_or(|node| node.node_lease().serves()) && !self.is_removed()
     }
 
     /// Whether the node was permanently removed from its cluster.
@@ -162,7 +162,7 @@ impl NodeApi {
 
     /// The node's clock.
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
-        self.node.get().map_or_else(|| Arc::clone(&self.platform.clock), |node| node.clock())
+        self.node.get().map_or_else(|| Arc::clone(&self.platform.clock), |node| node.time().clock())
     }
 
     pub(crate) fn monotonic(&self) -> Duration {
@@ -175,7 +175,7 @@ impl NodeApi {
 
     /// The time from which due times, expiry and filters count. Unlike [`Self::wall`], it follows a clock jump as log time does.
     pub(crate) fn now(&self) -> Timestamp {
-        self.node.get().map_or_else(|| self.wall(), |node| node.now())
+        self.node.get().map_or_else(|| self.wall(), |node| node.time().now())
     }
 
     pub(crate) fn fresh_id(&self) -> String {

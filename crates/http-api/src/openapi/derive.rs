@@ -1,8 +1,8 @@
-//! Derives the OpenAPI document of the admin API. Handlers describe their operations, and this module adds what they share.
+//! Derives the OpenAPI document of the admin API. Declarations describe the operations, and this module adds what they share.
 
 use api::ProblemBody;
 use utoipa::openapi::path::{Parameter, PathItem};
-use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
+use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, SchemaType, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema, Server};
 use utoipa::{Modify, OpenApi};
@@ -147,6 +147,11 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         "createdTimeTo" | "lastOperationTimeFrom" | "lastOperationTimeTo" => (0, 64, DATE),
         "createdTimeFrom" if schema.format.is_none() => (0, 64, DATE),
         "name" | "event" => (1, 1_024, PRINTABLE),
+        "number" if path.contains("/drills/") || path.contains("/faults/") => {
+            // Generated clients depend on the published format.
+            schema.format = Some(SchemaFormat::KnownFormat(KnownFormat::Int32));
+            return;
+        }
         "top" => {
             // Any number is accepted and then capped.
             schema.format = None;

@@ -1,16 +1,17 @@
 //! The OpenAPI 3.1 document of the admin API, and an HTML summary of it.
 //!
-//! The server embeds the checked-in document. A test derives it from the handlers, and fails if it is stale.
+//! The server embeds the checked-in document. A test derives it from the declarations, and fails if it is stale.
 
 #[cfg(test)]
 pub(super) mod derive;
+#[cfg(test)]
+pub(super) mod operation;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 /// The OpenAPI document as JSON.
 pub fn document() -> &'static str {
@@ -25,18 +26,9 @@ struct Outline {
     paths: BTreeMap<String, BTreeMap<String, Operation>>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Deserialize)]
 struct Operation {
     summary: String,
-    parameters: Vec<Parameter>,
-    request_body: Option<IgnoredAny>,
-}
-
-#[derive(Deserialize)]
-struct Parameter {
-    #[serde(rename = "in")]
-    location: String,
 }
 
 static OUTLINE: LazyLock<Outline> =
@@ -46,23 +38,6 @@ fn operation(method: &str, path: &str) -> Option<&'static Operation> {
     OUTLINE.paths.get(path)?.get(&method.to_ascii_lowercase())
 }
 
-/// The parts of a request that a mutating operation does not read.
-#[derive(Debug, Clone, Copy, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
-pub(super) struct UnusedInput {
-    pub(super) query: bool,
-    pub(super) body: bool,
-}
-
-/// Both flags are false for reads and for routes outside the admin API.
-pub(super) fn unused_input(method: &str, route: &str) -> UnusedInput {
-    let found = (method != "GET").then(|| operation(method, route)).flatten();
-    found.map_or_else(UnusedInput::default, |operation| UnusedInput {
-        query: operation.parameters.iter().all(|parameter| parameter.location != "query"),
-        body: operation.request_body.is_none(),
-    })
-}
-
 /// Renders the document as an HTML page without scripts.
 pub(super) fn page() -> String {
     let mut page = "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Outlast API</title>\
@@ -70,7 +45,7 @@ pub(super) fn page() -> String {
         .to_owned();
     for path in OUTLINE.paths.keys() {
         for method in ["GET", "POST", "PUT", "DELETE"] {
-            let Some(Operation { summary, .. }) = operation(method, path) else { continue };
+            let Some(Operation { summary }) = operation(method, path) else { continue };
             let _infallible =
                 write!(page, "<dt><code>{method} {}</code></dt><dd>{}</dd>", escaped(path), escaped(summary));
         }

@@ -3,134 +3,120 @@
 //! Each proposes one command and responds once it is durable. Repeating an operation is not an error;
 //! `changed` reports whether this request had an effect.
 
-#[cfg(test)]
-use api::WriteQueued;
-use api::{Done, PurgeQuery, Purged, Reason, RestartQuery, SCHEMA, Termination};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{
+    Done, PurgeInstance, Purged, Reason, RestartInstance, ResumeInstance, SCHEMA, SuspendInstance,
+    TerminateInstance,
+};
 use engine::id::InstanceId;
 use engine::limits::{REWIND_BYTES_MAX, SCHEDULES_MAX};
 use engine::partition::command::{Command, Purge, RaiseEvent, Restart, Resume, Suspend, Terminate};
 use engine::partition::effect::{Refusal, Reply};
-use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use crate::App;
-use crate::extract::{AnyJson, IdempotencyKey, InstancePath, NamePath, OptionalJson, Params, parse_value};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::{IdempotencyKey, InstancePath, parse_name, parse_new_id, parse_value};
 use crate::problem::Problem;
-#[cfg(test)]
-use crate::queued::WhenUnreachable;
-use crate::route_table::{Route, declare_routes, route};
-
-/// Describes the header in OpenAPI.
-#[cfg(test)]
-#[derive(Debug, utoipa::IntoParams)]
-#[into_params(parameter_in = Header)]
-pub(crate) struct Idempotency {
-    /// Requests with the same key are applied once. Keys are remembered for 10 minutes.
-    #[param(rename = "Idempotency-Key", min_length = 1, max_length = 128, pattern = "^[!-~]([ -~]*[!-~])?$")]
-    #[expect(dead_code, reason = "describes the header; `extract::Repeat` reads it")]
-    key: Option<String>,
-}
+use crate::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        raise => Need::Hub(Action::Write),
-        suspend => Need::Hub(Action::Write),
-        resume => Need::Hub(Action::Write),
-        restart => Need::Hub(Action::Write),
-        terminate => Need::Hub(Action::Write),
-        purge => Need::Hub(Action::Purge),
-    }
+    vec![
+        route(raise),
+        route(raise_or_start),
+        route(suspend),
+        route(resume),
+        route(restart),
+        route(terminate),
+        route(purge),
+    ]
 }
 
-/// Raises an external event.
-///
-/// It is buffered until the orchestration awaits it. A failed instance keeps it for a rewind.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/events/{name}",
-    tag = "instances", operation_id = "raiseEvent",
-    params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), Idempotency, WhenUnreachable),
-    request_body(content = Option<serde_json::Value>, description = "The event's data: any JSON"),
-    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
-)]
 async fn raise(
-    State(app): State<App>,
-    path: InstancePath,
-    NamePath(name): NamePath,
+    app: App,
+    api::RaiseEvent { hub, id, name, payload: data }: api::RaiseEvent,
     repeat: IdempotencyKey,
-    AnyJson(data): AnyJson,
-) -> Result<JsonBody<Done>, Problem> {
+) -> Result<Done, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
+    let name = parse_name("name", &name)?;
     let command = Command::RaiseEvent(RaiseEvent {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         name,
         input: parse_value("the event's data", data)?,
+        or_start: None,
+        caller: String::new(),
     });
     done(&app, path, command).await
 }
 
-/// Suspends an instance.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/suspend",
-    tag = "instances", operation_id = "suspendInstance",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
-    request_body = Option<Reason>,
-    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
-)]
-async fn suspend(
-    State(app): State<App>,
-    path: InstancePath,
+async fn raise_or_start(
+    app: App,
+    api::RaiseOrStart { hub, id, name, body }: api::RaiseOrStart,
     repeat: IdempotencyKey,
-    OptionalJson(body): OptionalJson<Option<Reason>>,
-) -> Result<JsonBody<Done>, Problem> {
+) -> Result<api::RaisedOrStarted, Problem> {
+    if body.start.id.as_ref().is_some_and(|it| *it != id) {
+        return Err(Problem::new(&codes::BODY_INVALID, "start.id differs from the id in the path"));
+    }
+    let instance = parse_new_id(&id)?;
+    let command = Command::RaiseEvent(RaiseEvent {
+        instance: id.clone(),
+        request: repeat.request,
+        name: parse_name("name", &name)?,
+        input: parse_value("the event's data", body.data)?,
+        or_start: Some(Box::new(super::instances::start_command(&app, &instance, body.start, None)?)),
+        caller: String::new(),
+    });
+    let started = match app.api.hub_with_replies(hub).await?.submit(&instance, crate::signed(command)).await?
+    {
+        Reply::Started { .. } => true,
+        Reply::Done | Reply::Purged { .. } => false,
+        Reply::Unchanged => {
+            let detail = format!("instance {id:?} has ended, so event {name:?} was dropped");
+            return Err(Problem::new(&codes::EVENT_DROPPED, detail).with_next(
+                "To start the instance again, list its status in `--replace` (`start.replace` over HTTP).",
+            ));
+        }
+        Reply::Refused(refusal) => return Err(refused(refusal, &instance)),
+    };
+    Ok(api::RaisedOrStarted { schema: SCHEMA, id, started })
+}
+
+async fn suspend(
+    app: App,
+    SuspendInstance { hub, id, body }: SuspendInstance,
+    repeat: IdempotencyKey,
+) -> Result<Done, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let command = Command::Suspend(Suspend {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         reason: parse_reason(body)?,
+        caller: String::new(),
     });
     done(&app, path, command).await
 }
 
-/// Resumes a suspended or stuck instance, or retries a held one now.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/resume",
-    tag = "instances", operation_id = "resumeInstance",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
-    request_body = Option<Reason>,
-    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
-)]
 async fn resume(
-    State(app): State<App>,
-    path: InstancePath,
+    app: App,
+    ResumeInstance { hub, id, body }: ResumeInstance,
     repeat: IdempotencyKey,
-    OptionalJson(body): OptionalJson<Option<Reason>>,
-) -> Result<JsonBody<Done>, Problem> {
+) -> Result<Done, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let command = Command::Resume(Resume {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         reason: parse_reason(body)?,
+        caller: String::new(),
     });
     done(&app, path, command).await
 }
 
-/// Restarts a finished instance with the same ID, name, version, input and tags.
-///
-/// One that has continued as new is refused without `latest_input`.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/restart",
-    tag = "instances", operation_id = "restartInstance",
-    params(("hub" = String, Path), ("id" = String, Path), RestartQuery, Idempotency),
-    responses((status = 200, body = Done))
-)]
 async fn restart(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(query): Params<RestartQuery>,
+    app: App,
+    RestartInstance { hub, id, query }: RestartInstance,
     repeat: IdempotencyKey,
-) -> Result<JsonBody<Done>, Problem> {
-    app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
+) -> Result<Done, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     if query.latest_input != Some(true)
         && let Some(doubt) = app.hub(&path.hub).await?.restart_doubt(&path.id).await?
     {
@@ -141,48 +127,33 @@ async fn restart(
         request: repeat.request,
         execution: app.api.fresh_id(),
         recursive: false,
+        caller: String::new(),
     });
     done(&app, path, command).await
 }
 
-/// Terminates an instance and, by default, its sub-orchestrations.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/terminate",
-    tag = "instances", operation_id = "terminateInstance",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
-    request_body = Option<Termination>,
-    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
-)]
 async fn terminate(
-    State(app): State<App>,
-    path: InstancePath,
+    app: App,
+    TerminateInstance { hub, id, body }: TerminateInstance,
     repeat: IdempotencyKey,
-    OptionalJson(body): OptionalJson<Option<Termination>>,
-) -> Result<JsonBody<Done>, Problem> {
-    let body = body.unwrap_or_default();
+) -> Result<Done, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let command = Command::Terminate(Terminate {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         output: parse_value("output", body.output)?,
         recursive: body.recursive.unwrap_or(true),
+        caller: String::new(),
     });
     done(&app, path, command).await
 }
 
-/// Purges a finished instance and its history.
-#[route(
-    delete, path = "/api/v1/hubs/{hub}/instances/{id}",
-    tag = "instances", operation_id = "purgeInstance",
-    params(("hub" = String, Path), ("id" = String, Path), PurgeQuery, WhenUnreachable),
-    responses((status = 200, body = Purged), (status = 202, body = WriteQueued))
-)]
 async fn purge(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(purging): Params<PurgeQuery>,
+    app: App,
+    PurgeInstance { hub, id, query: purging }: PurgeInstance,
     repeat: IdempotencyKey,
-) -> Result<JsonBody<Purged>, Problem> {
-    app.allow(Action::Purge, Resource::Instance(&path.hub, &path.id))?;
+) -> Result<Purged, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let command = Command::Purge(Purge {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
@@ -197,10 +168,10 @@ async fn purge(
         Reply::Purged { count: 0 } => Err(not_purged(&app, path.hub, id).await?),
         Reply::Purged { count } => {
             let purged = count.saturating_add(u32::try_from(descendants).unwrap_or(u32::MAX));
-            Ok(JsonBody(Purged { schema: SCHEMA, purged }))
+            Ok(Purged { schema: SCHEMA, purged })
         }
-        Reply::Done | Reply::Started { .. } => Ok(JsonBody(Purged { schema: SCHEMA, purged: 1 })),
-        Reply::Unchanged => Ok(JsonBody(Purged { schema: SCHEMA, purged: 0 })),
+        Reply::Done | Reply::Started { .. } => Ok(Purged { schema: SCHEMA, purged: 1 }),
+        Reply::Unchanged => Ok(Purged { schema: SCHEMA, purged: 0 }),
         Reply::Refused(refusal) => Err(refused(refusal, &id)),
     }
 }
@@ -215,15 +186,14 @@ async fn not_purged(app: &App, hub: String, id: InstanceId) -> Result<Problem, P
     })
 }
 
-async fn done(app: &App, path: InstancePath, command: Command) -> Result<JsonBody<Done>, Problem> {
-    app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
+async fn done(app: &App, path: InstancePath, command: Command) -> Result<Done, Problem> {
     let id = path.id.clone();
     let changed = match app.api.submit(path.hub, path.id, command).await? {
         Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused(refusal, &id)),
     };
-    Ok(JsonBody(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed, plan: None }))
+    Ok(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed, plan: None })
 }
 
 pub(crate) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
@@ -253,7 +223,7 @@ pub(crate) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
         Refusal::Fenced => Problem::new(&codes::PROCESS_FENCED, "the fence is stale"),
         Refusal::KeyReused => Problem::new(
             &codes::IDEMPOTENCY_KEY_REUSED,
-            format!("this key was used for another name, input or schedule at {id:?}"),
+            format!("this key was used for another name, operation, input or schedule at {id:?}"),
         ),
         Refusal::EpochOver => Problem::new(&codes::UNAVAILABLE, "the partition has a new owner"),
         Refusal::NotEnded => {
@@ -283,8 +253,7 @@ pub(crate) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
     }
 }
 
-pub(super) fn parse_reason(body: Option<Reason>) -> Result<Option<String>, Problem> {
-    let reason = body.and_then(|body| body.reason);
+pub(super) fn parse_reason(Reason { reason }: Reason) -> Result<Option<String>, Problem> {
     if reason.as_ref().is_some_and(|reason| reason.len() > engine::limits::NAME_BYTES_MAX) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason has more than 1,024 bytes"));
     }

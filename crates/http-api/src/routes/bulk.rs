@@ -10,11 +10,10 @@ use engine::catalog::{APPROVAL_SECONDS, AdminOp, Guard};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Resume, Rewind, Suspend, Terminate};
 use engine::partition::effect::{Refusal, Reply};
-use engine::partition::search::Search;
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use node::Hub;
-use node::lists::{self, Detail, Place};
+use node::lists::{Detail, Found, Place, Selection};
 use peers::bulk;
 use runtime::observe::codes;
 
@@ -34,7 +33,7 @@ type Next = Option<Place<InstanceId>>;
 /// What a bulk action may reach.
 pub(super) struct Scope<'a> {
     pub(super) hub: &'a Hub,
-    pub(super) search: &'a Search,
+    pub(super) selection: &'a Selection,
     /// The time of the action's first request.
     pub(super) started: Timestamp,
 }
@@ -119,7 +118,7 @@ impl Operation {
         }
         Ok(Self {
             action: request.action,
-            reason: parse_reason(Some(Reason { reason: request.reason }))?,
+            reason: parse_reason(Reason { reason: request.reason })?,
             output,
             recursive: request.recursive.unwrap_or(request.action == BulkAction::Terminate),
             all_failures: request.all_failures,
@@ -133,11 +132,11 @@ impl Operation {
         scope: &Scope<'_>,
         from: Place<InstanceId>,
     ) -> Result<(BulkResult, Next), Problem> {
-        let (matches, next) = self.find(scope, (from, TARGETS_MAX)).await?;
+        let Found { items: matches, next, scan, .. } = self.find(scope, (from, TARGETS_MAX)).await?;
         let targets = matches.iter().map(Target::of);
         let instances =
             Vec::from_iter(targets.map(|it| BulkTarget { id: it.id.to_string(), execution: it.execution }));
-        Ok((BulkResult { matched: instances.len() as u64, instances, ..BulkResult::default() }, next))
+        Ok((BulkResult { matched: instances.len() as u64, instances, scan, ..BulkResult::default() }, next))
     }
 
     /// Without a list, a match was in the preview for certain only if it has not changed since `cutoff`.
@@ -148,7 +147,7 @@ impl Operation {
         page: (Place<InstanceId>, usize),
         cutoff: Timestamp,
     ) -> Result<(BulkResult, Next), Problem> {
-        let (matches, next) = self.find(scope, page).await?;
+        let Found { items: matches, next, scan, .. } = self.find(scope, page).await?;
         let (unchanged, changed): (Vec<_>, Vec<_>) =
             matches.into_iter().partition(|view| view.completed.unwrap_or(view.updated) < cutoff);
         let mut result = self.apply(app, scope, unchanged.iter().map(Target::of).collect()).await?;
@@ -159,7 +158,7 @@ impl Operation {
                 .failures
                 .push(failure(&view.instance, &Problem::new(&codes::CHANGED_SINCE_PREVIEW, detail)));
         }
-        Ok((result, next))
+        Ok((BulkResult { scan, ..result }, next))
     }
 
     /// Continues past refusals, and stops if a partition is unavailable.
@@ -190,13 +189,13 @@ impl Operation {
         &self,
         scope: &Scope<'_>,
         (from, limit): (Place<InstanceId>, usize),
-    ) -> Result<(Vec<InstanceView>, Next), Problem> {
-        let page = lists::search(scope.hub, scope.search, Detail::Bare, from, limit).await?;
-        let views = Vec::from_iter(page.items.into_iter().map(|(_, view)| view));
+    ) -> Result<Found<InstanceView, Place<InstanceId>>, Problem> {
+        let mut found = scope.selection.by_id(scope.hub, Detail::Bare, from, limit).await?;
+        let views = std::mem::take(&mut found.items);
         let reached = bulk::each(views, |view: InstanceView| async move {
             Ok::<_, Problem>(self.reaches(scope, &view).await?.then_some(view))
         });
-        Ok((scope.hub.bulk().run(reached).await??.into_iter().flatten().collect(), page.next))
+        Ok(Found { items: scope.hub.bulk().run(reached).await??.into_iter().flatten().collect(), ..found })
     }
 
     /// Whether the action reaches a match.
@@ -206,22 +205,23 @@ impl Operation {
         {
             return Ok(false);
         }
-        Ok(self.action != BulkAction::Purge || scope.hub.is_reached_by_purge(view, scope.search).await?)
+        let (reads_values, matches) = (scope.selection.reads_values(), |it: &_| scope.selection.matches(it));
+        Ok(self.action != BulkAction::Purge
+            || scope.hub.is_reached_by_purge(view, (reads_values, &matches)).await?)
     }
 
     async fn apply_to(&self, app: &App, scope: &Scope<'_>, target: Target) -> Result<Outcome, Problem> {
         let (hub, id) = (scope.hub, &target.id);
-        let Some(view) = hub.instance(id, scope.search.reads_values()).await? else {
+        let Some(view) = hub.instance(id, scope.selection.reads_values()).await? else {
             return Ok(Outcome::NoLongerMatches);
         };
-        let is_same = Target::of(&view).execution == target.execution && scope.search.matches(&view);
+        let is_same = Target::of(&view).execution == target.execution && scope.selection.matches(&view);
         if !is_same || !self.reaches(scope, &view).await? {
             return Ok(Outcome::NoLongerMatches);
         }
         let (command, mut doubt, mut only_replays) = (self.command(app, &view), None, false);
-        if let Command::Rewind(rewind) = &command
-            && let Some(preview) = hub.preview_rewind(id, rewind).await?
-        {
+        if let Command::Rewind(rewind) = &command {
+            let preview = hub.preview_rewind(id, rewind).await?;
             only_replays = preview.only_replays;
             if self.allow_repeats != Some(true) {
                 doubt = hub.rewind_doubts(id, rewind, &preview).await?.into_iter().next();
@@ -232,7 +232,7 @@ impl Operation {
         if let Some(doubt) = doubt {
             return Ok(Outcome::Failed(failure(id, &doubt.into())));
         }
-        Ok(match hub.submit(id, command).await? {
+        Ok(match hub.submit(id, crate::signed(command)).await? {
             // The instance has just changed, for example through the action on its parent.
             Reply::Unchanged
             | Reply::Purged { count: 0 }
@@ -248,11 +248,19 @@ impl Operation {
         let (instance, request, reason) = (view.instance.to_string(), None, self.reason.clone());
         let recursive = self.recursive;
         match self.action {
-            BulkAction::Suspend => Command::Suspend(Suspend { instance, request, reason }),
-            BulkAction::Resume => Command::Resume(Resume { instance, request, reason }),
-            BulkAction::Terminate => {
-                Command::Terminate(Terminate { instance, request, output: self.output.clone(), recursive })
+            BulkAction::Suspend => {
+                Command::Suspend(Suspend { instance, request, reason, caller: String::new() })
             }
+            BulkAction::Resume => {
+                Command::Resume(Resume { instance, request, reason, caller: String::new() })
+            }
+            BulkAction::Terminate => Command::Terminate(Terminate {
+                instance,
+                request,
+                output: self.output.clone(),
+                recursive,
+                caller: String::new(),
+            }),
             BulkAction::Rewind => Command::Rewind(Rewind {
                 instance,
                 request,
@@ -265,6 +273,7 @@ impl Operation {
                 request,
                 execution: app.api.fresh_id(),
                 recursive: true,
+                caller: String::new(),
             }),
             BulkAction::Purge => {
                 // Spares an instance that has reused the ID or changed its status since it was read.

@@ -1,26 +1,18 @@
 //! Groups failed, held and stuck instances by cause.
 
-#[cfg(test)]
-use api::InstanceQuery;
-use api::{BulkAction, CauseList, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{BulkAction, CauseList, ListCauses, SCHEMA};
 use engine::id::InstanceId;
 use engine::partition::StatusName;
 use engine::partition::search::{Cause, Search};
 use engine::partition::view::InstanceView;
-use node::lists::{self, Detail};
+use node::lists::Detail;
 use operations::admin::convert::time;
-use runtime::auth::{Action, Resource};
 
 use super::filter::Selection;
-use crate::extract::HubPath;
+use crate::adapter::route;
 use crate::instance_filter::only_with_cause;
-use crate::permits::Need;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
+use crate::route_table::Route;
 use crate::stale_reads::ReadMode;
 use crate::{App, cursor};
 
@@ -28,42 +20,30 @@ use crate::{App, cursor};
 const INSTANCES_MAX: usize = 10_000;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Hub(Action::Read),
-    }
+    vec![route(list)]
 }
 
-/// Groups the failed, held and stuck instances that match a filter by cause.
-///
-/// While `next` is set, repeat the request with it and add up the counts by `id`. `limit`, `sort` and `values` are
-/// ignored.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instance-causes",
-    tag = "instances", operation_id = "listCauses",
-    params(("hub" = String, Path), InstanceQuery, AgeMax),
-    responses((status = 200, body = CauseList))
-)]
 async fn list(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Selection { filter, identity, cursor, .. }: Selection,
+    app: App,
+    ListCauses { hub, query }: ListCauses,
     read_mode: ReadMode,
-) -> Result<JsonBody<CauseList>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
-    let name = format!("causes of {hub}: {identity}");
+) -> Result<CauseList, Problem> {
+    let Selection { filter, identity, cursor, .. } = Selection::parse(&app, query)?;
+    let name = cursor::list(&app, &hub, format!("causes of {hub}: {identity}")).await;
     let after = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
     let from = cursor::list_place(after, InstanceId::parse)?;
-    let search = Search { with_failures: true, ..only_with_cause(filter.search(None)) };
     let read = Box::pin(async {
         let hub = app.hub(&hub).await?;
-        Ok::<_, Problem>(lists::search(&hub, &search, Detail::Bare, from, INSTANCES_MAX).await?)
+        let mut selection = filter.selection(&hub, None)?;
+        selection.search = Search { with_failures: true, ..only_with_cause(selection.search) };
+        Ok::<_, Problem>(selection.by_id(&hub, Detail::Bare, from, INSTANCES_MAX).await?)
     });
     let (page, as_of) = read_mode.read(&app, read).await?;
-    let causes = page.items.iter().filter_map(|(_, view)| group_of_one(view)).collect();
+    let causes = page.items.iter().filter_map(group_of_one).collect();
     let next = page.next.map(|place| cursor::write(&name, &cursor::list_text(place)));
     let mut grouped = CauseList::default();
-    grouped.merge(CauseList { schema: SCHEMA, causes, as_of, next });
-    Ok(JsonBody(grouped))
+    grouped.merge(CauseList { schema: SCHEMA, causes, as_of, next, scan: page.scan });
+    Ok(grouped)
 }
 
 fn group_of_one(view: &InstanceView) -> Option<api::Cause> {

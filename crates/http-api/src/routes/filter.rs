@@ -1,18 +1,16 @@
 //! Parses the query that selects instances for a list, a count or a bulk action.
 
 use api::{InstanceQuery, Status};
-use axum::extract::{FromRequestParts, Query};
 use engine::limits::TAGS_MAX;
 use engine::partition::search::{Attributes, Period};
+use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
-use http::Uri;
-use http::request::Parts;
 use operations::admin::convert::resolve_time;
 use runtime::observe::codes;
 
 use crate::App;
-use crate::extract::{page_size, parse_name, take_parameter};
-use crate::instance_filter::{Filter, StatusFilter};
+use crate::extract::{page_size, parse_name};
+use crate::instance_filter::{Filter, StatusFilter, parse_expression};
 use crate::problem::Problem;
 
 /// A validated [`InstanceQuery`].
@@ -25,16 +23,8 @@ pub(super) struct Selection {
     pub(super) cursor: Option<String>,
 }
 
-impl FromRequestParts<App> for Selection {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
-        // `Query` cannot decode a repeated parameter.
-        let (tag, rest) = take_parameter(&parts.uri, "tag")?;
-        let rest: Uri = format!("/?{rest}").parse().map_err(|_| invalid("the query is too long"))?;
-        let Query(query) =
-            Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
-        let query = InstanceQuery { tag, ..query };
+impl Selection {
+    pub(super) fn parse(app: &App, query: InstanceQuery) -> Result<Self, Problem> {
         Ok(Self {
             filter: parse_filter(&query, app.api.now())?,
             identity: format!("{:?}", parse_filter(&query, Timestamp::ZERO)?),
@@ -55,6 +45,12 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
     if query.tag.len() > TAGS_MAX {
         return Err(invalid(format!("{} tags; an instance has at most {TAGS_MAX}", query.tag.len())));
     }
+    if let Some(tag) = query.tag.iter().find(|tag| is_comparison(tag)) {
+        return Err(invalid(format!(
+            "the tag {tag:?} looks like a comparison, but a tag is `key` or `key=value`; compare with --where, \
+             as in --where 'input.eur > 500' or --where 'int(tags.eur) > 500'"
+        )));
+    }
     if let Some(version) = query.version.as_deref().filter(|version| !version.is_empty()) {
         parse_name("version", version)?;
     }
@@ -64,6 +60,7 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
         created_from: time("created_from", &query.created_from)?,
         created_before: time("created_before", &query.created_before)?,
         values: query.values,
+        expression: parse_expression::<InstanceView>(query.expression.as_deref(), now)?,
         roots: query.roots == Some(true),
         cause: query.cause.as_deref().map(parse_cause).transpose()?,
         sort: query.sort.unwrap_or_default(),
@@ -79,6 +76,11 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
             ),
         },
     })
+}
+
+fn is_comparison(tag: &str) -> bool {
+    let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
+    key.contains(['<', '>']) || (tag.contains('=') && key.ends_with(['!', ' '])) || value.starts_with('=')
 }
 
 fn parse_cause(text: &str) -> Result<u64, Problem> {
@@ -101,4 +103,15 @@ fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
             format!("status: {shown:?} is not one of {}", words.join(", ")),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comparisons_are_told_from_tags() {
+        assert!(["eur>500", "eur <= 5", "eur!=5", "eur==5", "eur = 5"].into_iter().all(is_comparison));
+        assert!(!["eur", "eur=5", "key=YQ==", "to=<a@b.example>", "urgent!"].into_iter().any(is_comparison));
+    }
 }

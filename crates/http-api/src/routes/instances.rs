@@ -3,103 +3,70 @@
 //! The node notifies a waiting request; nothing polls.
 
 use api::{
-    History, Instance, InstanceList, NewInstance, PageQuery, SCHEMA, StartedInstance, Status, WaitQuery,
+    History, Instance, InstanceList, ListInstances, NewInstance, SCHEMA, ShowHistory, ShowInstance,
+    StartInstance, StartedInstance, Status, WaitForInstance,
 };
-#[cfg(test)]
-use api::{InstanceQuery, WriteQueued};
-use axum::Json as JsonBody;
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, RequestId, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
-use http::{StatusCode, header};
+use http::StatusCode;
 use ingress::request_id;
-use operations::admin::convert::{parse_span, resolve_time};
-use runtime::auth::{Action, Resource};
+use operations::admin::convert::resolve_time;
 use runtime::observe::codes;
 
-#[cfg(test)]
-use super::actions::Idempotency;
 use super::actions::refused;
 use super::filter::Selection;
+use crate::adapter::{Success, route};
 use crate::extract::{
-    HubPath, IdempotencyKey, InstancePath, Json, Params, page_size, parse_id, parse_name, parse_new_id,
-    parse_tags, parse_value,
+    IdempotencyKey, InstancePath, page_size, parse_id, parse_name, parse_new_id, parse_tags, parse_value,
 };
-use crate::permits::Need;
 use crate::problem::Problem;
-#[cfg(test)]
-use crate::queued::WhenUnreachable;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
+use crate::route_table::Route;
 use crate::stale_reads::ReadMode;
 use crate::{App, cursor, id_parameter};
 
-/// Largest `timeout` that parses.
-const WAIT_READABLE: std::time::Duration = std::time::Duration::from_secs(1_000_000);
-
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        start => Need::Hub(Action::Write),
-        list => Need::Hub(Action::Read),
-        show => Need::Hub(Action::Read),
-        wait => Need::Hub(Action::Read),
-        history => Need::Hub(Action::Read),
-    }
+    vec![route(start), route(list), route(show), route(wait), route(history), route(encoded_history)]
 }
 
-/// Starts an instance.
-///
-/// Retries with the same idempotency key get the same ID and response.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances",
-    tag = "instances", operation_id = "startInstance",
-    params(("hub" = String, Path), Idempotency, WhenUnreachable),
-    request_body = NewInstance,
-    responses((status = 201, body = StartedInstance), (status = 202, body = WriteQueued))
-)]
 async fn start(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
+    app: App,
+    StartInstance { hub, body: new }: StartInstance,
     repeat: IdempotencyKey,
-    Json(new): Json<NewInstance>,
-) -> Result<Response, Problem> {
+) -> Result<Success<StartedInstance>, Problem> {
     let node = app.node()?;
     let id = match &new.id {
         Some(id) => parse_new_id(id)?,
         None => parse_id(&minted_id(node, &hub, repeat.key.as_deref()))?,
     };
-    app.allow(Action::Write, Resource::Instance(&hub, &id))?;
     // The path lacks the instance ID, so scope the key to the instance explicitly.
     let request = repeat.key.map(|key| request_id(&format!("start {id}"), &key));
-    let command = start_command(&app, &id, new, request)?;
+    let command = Command::StartOrchestration(start_command(&app, &id, new, request)?);
     if let Reply::Refused(refusal) = app.api.submit(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id));
     }
     let place = id_parameter::instance_url(&hub, id.as_str());
     let body = StartedInstance { schema: SCHEMA, id: id.as_str().to_owned(), created: true };
-    Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(body)).into_response())
+    Ok(Success::at(place, body))
 }
 
 /// A retry must reach the same partition, so the ID depends only on the hub and key.
 fn minted_id(node: &node::Node, hub: &str, key: Option<&str>) -> String {
     match key {
         Some(key) => blake3::hash(format!("{hub}\n{key}").as_bytes()).to_hex().chars().take(32).collect(),
-        None => node.new_instance_id(),
+        None => node.platform().new_instance_id(),
     }
 }
 
-fn start_command(
+pub(super) fn start_command(
     app: &App,
     id: &InstanceId,
     new: NewInstance,
     request: Option<RequestId>,
-) -> Result<Command, Problem> {
+) -> Result<StartOrchestration, Problem> {
     let version = new.version.filter(|version| !version.is_empty());
     let start_at = new.start_at.map(|at| resolve_time("start_at", &at, app.api.now())).transpose()?;
-    Ok(Command::StartOrchestration(StartOrchestration {
+    Ok(StartOrchestration {
         instance: id.as_str().to_owned(),
         request,
         execution: app.api.fresh_id(),
@@ -111,7 +78,8 @@ fn start_command(
         reuse: (!new.replace.is_empty())
             .then(|| ReusePolicy { replaceable: new.replace.into_iter().map(wire_number).collect() }),
         trace: None,
-    }))
+        caller: String::new(),
+    })
 }
 
 /// The wire's `OrchestrationStatus`.
@@ -126,94 +94,58 @@ pub(crate) fn wire_number(status: Status) -> i32 {
     }
 }
 
-/// Lists instances.
-///
-/// Each request scans a bounded number of instances, so a page can be short or empty although `next` is set.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instances",
-    tag = "instances", operation_id = "listInstances",
-    params(("hub" = String, Path), InstanceQuery, AgeMax),
-    responses((status = 200, body = InstanceList))
-)]
 async fn list(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Selection { filter, identity, limit, cursor }: Selection,
+    app: App,
+    ListInstances { hub, query }: ListInstances,
     read_mode: ReadMode,
-) -> Result<JsonBody<InstanceList>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
-    let name = format!("instances of {hub}: {identity}");
+) -> Result<InstanceList, Problem> {
+    let Selection { filter, identity, limit, cursor } = Selection::parse(&app, query)?;
+    let name = cursor::list(&app, &hub, format!("instances of {hub}: {identity}")).await;
     let after = cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (page, as_of) = read_mode.read(&app, app.api.instances(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
-    Ok(JsonBody(InstanceList { schema: SCHEMA, instances: page.instances, as_of, next }))
+    Ok(InstanceList { schema: SCHEMA, instances: page.instances, as_of, next, scan: page.scan })
 }
 
-/// Returns an instance with its input, output and custom status.
-///
-/// For an ID that does not survive in a path, such as `..`, every instance route accepts `-` in its place and the
-/// ID in the query: `/instances/-?id=..`.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instances/{id}",
-    tag = "instances", operation_id = "showInstance",
-    params(("hub" = String, Path), ("id" = String, Path), AgeMax),
-    responses((status = 200, body = Instance))
-)]
 async fn show(
-    State(app): State<App>,
-    path: InstancePath,
+    app: App,
+    ShowInstance { hub, id }: ShowInstance,
     read_mode: ReadMode,
-) -> Result<JsonBody<Instance>, Problem> {
-    app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
+) -> Result<Instance, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let (found, as_of) = read_mode.read(&app, app.api.instance(path.hub.clone(), path.id.clone())).await?;
     let instance = Instance { as_of, ..found.ok_or_else(|| not_found(&path.id))? };
     if instance.as_of.is_some() {
-        return Ok(JsonBody(instance));
+        return Ok(instance);
     }
-    app.api.with_sizes(path.hub, path.id, instance).await.map(JsonBody)
+    let is_open = !instance.status.is_final();
+    let activities =
+        async { if is_open { super::activities::list(&app, &path.hub, &path.id).await } else { None } };
+    let (instance, activities) =
+        tokio::join!(app.api.with_sizes(path.hub.clone(), path.id.clone(), instance), activities);
+    Ok(Instance { activities, ..instance? })
 }
 
-/// Waits for an instance to finish.
-///
-/// On timeout, returns 202 with its current state.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instances/{id}/wait",
-    tag = "instances", operation_id = "waitForInstance",
-    params(("hub" = String, Path), ("id" = String, Path), WaitQuery),
-    responses((status = 200, body = Instance), (status = 202, body = Instance, description = "Not finished yet; repeat the request"))
-)]
 async fn wait(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(waiting): Params<WaitQuery>,
-) -> Result<Response, Problem> {
-    app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
-    let timeout = match &waiting.timeout {
-        Some(text) => parse_span("timeout", text, WAIT_READABLE)?.min(app.http.wait_max),
-        None => app.http.wait_max.min(std::time::Duration::from_secs(30)),
-    };
+    app: App,
+    WaitForInstance { hub, id, query: waiting }: WaitForInstance,
+) -> Result<Success<Instance>, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
+    let timeout = app.wait_timeout(&waiting)?;
     let found = app.wait(path.hub, path.id.clone(), timeout).await?;
     let instance = found.ok_or_else(|| not_found(&path.id))?;
     let status = if instance.status.is_final() { StatusCode::OK } else { StatusCode::ACCEPTED };
-    Ok((status, JsonBody(instance)).into_response())
+    Ok(Success::with_status(status, instance))
 }
 
-/// Returns a page of an instance's history.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instances/{id}/history",
-    tag = "instances", operation_id = "showHistory",
-    params(("hub" = String, Path), ("id" = String, Path), PageQuery, AgeMax),
-    responses((status = 200, body = History))
-)]
 async fn history(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(paging): Params<PageQuery>,
+    app: App,
+    ShowHistory { hub, id, query: paging }: ShowHistory,
     read_mode: ReadMode,
-) -> Result<JsonBody<History>, Problem> {
-    app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
+) -> Result<History, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let limit = page_size(paging.limit)?;
-    let name = format!("history of {}/{}", path.hub, path.id);
+    let name = cursor::list(&app, &path.hub, format!("history of {}/{}", path.hub, path.id)).await;
     let place = paging.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let place = place.as_deref().and_then(|place| place.split_once(' '));
     let (execution, after) =
@@ -227,7 +159,25 @@ async fn history(
         return Err(Problem::new(&codes::CURSOR_INVALID, "the instance has started a new execution"));
     }
     page.next = page.next.map(|after| cursor::write(&name, &format!("{} {after}", page.execution)));
-    Ok(JsonBody(page))
+    Ok(page)
+}
+
+async fn encoded_history(
+    app: App,
+    api::ShowEncodedHistory { hub, id, query }: api::ShowEncodedHistory,
+) -> Result<api::EncodedHistory, Problem> {
+    let (path, limit) = (InstancePath::parse(hub, &id)?, page_size(query.limit)?);
+    let name = cursor::list(&app, &path.hub, format!("encoded history of {}/{}", path.hub, path.id)).await;
+    let place = query.cursor.map(|text| cursor::read(&name, &text)).transpose()?;
+    let (after, _) = cursor::history_place(place.as_deref())?;
+    let page = app.hub(&path.hub).await?.history(&path.id, after, limit).await?;
+    let page = page.ok_or_else(|| not_found(&path.id))?;
+    let events = page.events.iter().map(|it| api::EncodedEvent {
+        event: base64_simd::STANDARD.encode_to_string(&it.event),
+        hidden: !it.visible,
+    });
+    let next = page.next.map(|place| cursor::write(&name, &format!("{place} 0")));
+    Ok(api::EncodedHistory { schema: SCHEMA, events: events.collect(), execution: page.execution, next })
 }
 
 pub(crate) fn not_found(id: &InstanceId) -> Problem {

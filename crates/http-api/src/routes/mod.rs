@@ -3,14 +3,17 @@
 //! See docs/contributing/add-an-admin-operation.md.
 
 pub(super) mod actions;
+mod activities;
 mod bulk;
 mod causes;
+mod erasures;
 mod filter;
 pub(super) mod hubs;
 pub(super) mod instances;
-mod limits;
+pub(super) mod limits;
 pub(super) mod node;
 mod reset_events;
+mod retention;
 mod rewind;
 mod search;
 mod steps;
@@ -39,6 +42,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         cluster::replicas::routes(),
         cluster::routes::routes(),
         super::collections::routes(),
+        entities::calls::routes(),
         entities::routes::routes(),
         entities::signals::routes(),
         faults::routes(),
@@ -49,11 +53,15 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         recoveries::routes(),
         data_loss::routes(),
         actions::routes(),
+        activities::routes(),
         causes::routes(),
+        erasures::routes(),
         hubs::routes(),
         instances::routes(),
         limits::routes(),
+        node::endpoints(),
         node::routes(),
+        retention::routes(),
         rewind::routes(),
         schedules::routes::routes(),
         search::routes(),

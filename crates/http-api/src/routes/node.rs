@@ -1,41 +1,82 @@
 //! Handlers for probes, metrics, status and API documentation.
 
-use api::{NodeStatus, Status};
-use axum::Json as JsonBody;
+use api::{Need, NodeStatus, ShowStatus, Status};
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
+use http::request::Parts;
 use http::{HeaderMap, header};
 use operations::admin::locks;
 use platform::real::Usage;
-use runtime::auth::{Action, Resource};
+use runtime::auth::Action;
 use runtime::observe::codes;
 use runtime::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 
-use crate::extract::{HubPath, Params};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::{decode_query, path_values};
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::{Route, endpoints};
 use crate::{App, openapi};
 
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        healthz => Need::Nothing,
-        readyz => Need::Nothing,
-        hub_readyz => Need::Nothing,
-        metrics => Need::Node(Action::Read),
-        status => Need::Node(Action::Read),
-        openapi => Need::Nothing,
-        docs => Need::Nothing,
-        explain => Need::Nothing,
+endpoints! {
+    /// Liveness probe: succeeds while the process responds.
+    healthz = get "/healthz" {
+        need: Need::Nothing,
+        tag = "node", operation_id = "health",
+        responses((status = 200, body = String, content_type = "text/plain")),
+    }
+
+    /// Readiness probe: succeeds while the node can serve requests.
+    readyz = get "/readyz" {
+        need: Need::Nothing,
+        tag = "node", operation_id = "ready",
+        params(("rebuilt" = Option<bool>, Query, description = "Also fail until a node that has joined or rejoined holds its replicas.")),
+        responses((status = 200, body = String, content_type = "text/plain")),
+    }
+
+    /// Readiness probe for one task hub: succeeds while this node accepts its writes.
+    ///
+    /// It fails on the standby of a linked hub, so a load balancer can follow the owner.
+    hub_readyz = get "/readyz/hubs/{hub}" {
+        need: Need::Nothing,
+        tag = "node", operation_id = "hubReady",
+        params(("hub" = String, Path)),
+        responses((status = 200, body = String, content_type = "text/plain")),
+    }
+
+    /// Returns Prometheus metrics.
+    metrics = get "/metrics" {
+        need: Need::Node(Action::Monitor),
+        tag = "node", operation_id = "metrics",
+        responses((status = 200, body = String, content_type = "text/plain")),
+    }
+
+    /// Returns this OpenAPI document.
+    openapi = get "/api/v1/openapi.json" {
+        need: Need::Nothing,
+        tag = "node", operation_id = "openapi",
+        responses((status = 200, body = serde_json::Value)),
+    }
+
+    /// Returns an HTML list of operations.
+    docs = get "/api/v1/docs" {
+        need: Need::Nothing,
+        tag = "node", operation_id = "docs",
+        responses((status = 200, body = String, content_type = "text/html")),
+    }
+
+    /// Explains an error code.
+    explain = get "/api/v1/errors/{code}" {
+        need: Need::Nothing,
+        tag = "node", operation_id = "explainCode",
+        params(("code" = String, Path)),
+        responses((status = 200, body = String, content_type = "text/plain")),
     }
 }
 
-/// Liveness probe: succeeds while the process responds.
-#[route(
-    get, path = "/healthz",
-    tag = "node", operation_id = "health",
-    responses((status = 200, body = String, content_type = "text/plain"))
-)]
+pub(super) fn routes() -> Vec<Route> {
+    vec![route(status)]
+}
+
 async fn healthz() -> &'static str {
     "ok\n"
 }
@@ -45,14 +86,8 @@ struct ReadyQuery {
     rebuilt: Option<bool>,
 }
 
-/// Readiness probe: succeeds while the node can serve requests.
-#[route(
-    get, path = "/readyz",
-    tag = "node", operation_id = "ready",
-    params(("rebuilt" = Option<bool>, Query, description = "Also fail until a node that has joined or rejoined holds its replicas.")),
-    responses((status = 200, body = String, content_type = "text/plain"))
-)]
-async fn readyz(State(app): State<App>, Params(query): Params<ReadyQuery>) -> Result<&'static str, Problem> {
+async fn readyz(State(app): State<App>, uri: http::Uri) -> Result<&'static str, Problem> {
+    let query: ReadyQuery = decode_query(&uri)?;
     let ready = check_ready(&app)?;
     if query.rebuilt == Some(true) && !app.api.rebuild.is_complete(app.node()?).await {
         return Err(Problem::new(&codes::NOT_READY, "the node's replicas are still being built"));
@@ -65,6 +100,9 @@ fn check_ready(app: &App) -> Result<&'static str, Problem> {
         (true, true) if app.api.has_halted() => {
             Err(Problem::new(&codes::LOG_POISONED, "the node's write-ahead log has failed"))
         }
+        (true, true) if app.api.backup().is_ok_and(|it| it.eraser.has_missed()) => {
+            Err(Problem::new(&codes::NOT_READY, "the node is erasing what was erased while it was down"))
+        }
         (true, true) => Ok("ready\n"),
         (true, false) => {
             Err(Problem::new(&codes::NOT_SERVING, "the node cannot reach a quorum of seed nodes"))
@@ -74,34 +112,19 @@ fn check_ready(app: &App) -> Result<&'static str, Problem> {
     }
 }
 
-/// Readiness probe for one task hub: succeeds while this node accepts its writes.
-///
-/// It fails on the standby of a linked hub, so a load balancer can follow the owner.
-#[route(
-    get, path = "/readyz/hubs/{hub}",
-    tag = "node", operation_id = "hubReady",
-    params(("hub" = String, Path)),
-    responses((status = 200, body = String, content_type = "text/plain"))
-)]
-async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'static str, Problem> {
-    if app.api.node.get().is_some() && !app.node()?.serves_hub(&hub) {
+async fn hub_readyz(State(app): State<App>, mut head: Parts) -> Result<&'static str, Problem> {
+    let hub = path_values(&mut head, &()).await?.remove("hub").unwrap_or_default();
+    if app.api.node.get().is_some() && !app.node()?.hub_registry().serves_hub(&hub) {
         return Err(Problem::new(&codes::HUB_NOT_SERVED, "this node does not serve the task hub"));
     }
     check_ready(&app)
 }
 
-/// Returns Prometheus metrics.
-#[route(
-    get, path = "/metrics",
-    tag = "node", operation_id = "metrics",
-    responses((status = 200, body = String, content_type = "text/plain"))
-)]
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
     app.metrics.usage.set(Usage::measure(&app.api.config.node.data_dir));
     // A scrape of a node that is not ready still gets everything else.
     if app.api.is_ready() {
-        set_instances(&app, &app.api.status().await);
+        set_instances(&app, &app.api.measure().await);
     }
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or("");
     Ok(if accepted.contains("application/openmetrics-text") {
@@ -111,8 +134,8 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
     })
 }
 
-fn set_instances(app: &App, status: &NodeStatus) {
-    for hub in &status.hubs {
+fn set_instances(app: &App, hubs: &[api::Hub]) {
+    for hub in hubs {
         app.metrics.set_blocked(&hub.name, hub.held, hub.stuck, hub.stuck_entities);
         for (issue, _, count) in locks::issues(hub.locks) {
             app.metrics.set_lock_issues(&hub.name, issue.as_str(), count);
@@ -129,44 +152,18 @@ fn set_instances(app: &App, status: &NodeStatus) {
     }
 }
 
-/// Returns the status of the responding node.
-#[route(
-    get, path = "/api/v1/status",
-    tag = "node", operation_id = "status",
-    responses((status = 200, body = NodeStatus))
-)]
-async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
-    app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(app.api.status_with_links().await))
+async fn status(app: App, _: ShowStatus) -> Result<NodeStatus, Problem> {
+    Ok(app.api.status_with_links().await)
 }
 
-/// Returns this OpenAPI document.
-#[route(
-    get, path = "/api/v1/openapi.json",
-    tag = "node", operation_id = "openapi",
-    responses((status = 200, body = serde_json::Value))
-)]
 async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], openapi::document()).into_response()
 }
 
-/// Returns an HTML list of operations.
-#[route(
-    get, path = "/api/v1/docs",
-    tag = "node", operation_id = "docs",
-    responses((status = 200, body = String, content_type = "text/html"))
-)]
 async fn docs() -> Html<String> {
     Html(openapi::page())
 }
 
-/// Explains an error code.
-#[route(
-    get, path = "/api/v1/errors/{code}",
-    tag = "node", operation_id = "explainCode",
-    params(("code" = String, Path)),
-    responses((status = 200, body = String, content_type = "text/plain"))
-)]
 async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
     let text = code.map(|Path(text)| text).unwrap_or_default();
     let found = codes::find(&text).map(codes::Code::explain);

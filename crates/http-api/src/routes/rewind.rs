@@ -1,26 +1,21 @@
 //! The handler that rewinds or resets an instance, and explains the plan.
 
-use api::{Done, Reason, RewindPlan, RewindQuery, RewindStep, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{Done, RewindInstance, RewindPlan, RewindQuery, RewindStep, SCHEMA};
 use engine::catalog::AdminOp;
 use engine::id::InstanceId;
-use engine::partition::command::{Command, RESET_SINCE, ResetPoint, Rewind};
+use engine::partition::command::{Command, ResetPoint, Rewind};
 use engine::partition::effect::{Refusal, Reply};
-use engine::partition::rewind_preview::{Blocked, Fate, Obstacle, Preview};
-use node::{Doubt, Hub, HubError};
-use runtime::auth::{Action, Resource};
+use engine::partition::rewind_preview::{Blocked, Preview, RewindRefusal, StepOutcome};
+use node::{Doubt, Hub};
 use runtime::observe::codes;
 
-#[cfg(test)]
-use super::actions::Idempotency;
 use super::actions::{parse_reason, refused};
 use super::reset_events;
 use crate::App;
-use crate::extract::{IdempotencyKey, InstancePath, OptionalJson, Params};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::{IdempotencyKey, InstancePath};
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 const REORDERED: &str =
     "Code that races them may take another path, and code that is not waiting yet may miss an event.";
@@ -30,30 +25,15 @@ const RUNS_AGAIN: &str = "runs again";
 const DOUBTS_MAX: usize = 10;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        rewind => Need::Hub(Action::Write),
-    }
+    vec![route(rewind)]
 }
 
-/// Retries the failed steps of a failed instance, or resets an instance to a step.
-///
-/// Without `to`, completed steps and handled failures do not run again. If they might, the request is refused
-/// without `allow_repeats`.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind",
-    tag = "instances", operation_id = "rewindInstance",
-    params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency),
-    request_body = Option<Reason>,
-    responses((status = 200, body = Done))
-)]
 async fn rewind(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(query): Params<RewindQuery>,
+    app: App,
+    RewindInstance { hub, id, query, body }: RewindInstance,
     repeat: IdempotencyKey,
-    OptionalJson(body): OptionalJson<Option<Reason>>,
-) -> Result<JsonBody<Done>, Problem> {
-    app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
+) -> Result<Done, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let RewindQuery { all_failures, to, execution, digest, relock, allow_event_loss, allow_repeats, dry_run } =
         query;
     let relock = relock == Some(true);
@@ -75,27 +55,22 @@ async fn rewind(
             execution: execution.unwrap_or_default(),
             ..ResetPoint::default()
         }),
+        caller: String::new(),
     };
     let hub = app.hub(&path.hub).await?;
-    if (is_dry || relock || to.is_some()) && !app.node()?.catalog().has_cluster_version(RESET_SINCE).await? {
-        return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
-    }
     let (preview, gaps) = prepare(&hub, &id, &mut command).await?;
     if let Some(gaps) = gaps.as_ref().filter(|_| !is_dry && allow_event_loss != Some(true)) {
         let detail =
             format!("resetting instance {:?} may lose events of its sub-orchestrations: {gaps}", id.as_str());
         return Err(Problem::new(&codes::RESET_LOSES_EVENTS, detail));
     }
-    let doubts = match &preview {
-        Some(preview) => hub.rewind_doubts(&id, &command, preview).await?,
-        None => Vec::new(),
-    };
+    let doubts = hub.rewind_doubts(&id, &command, &preview).await?;
     // A reset repeats work on purpose, and its plan lists the rest.
     if let Some(doubt) = doubts.first().filter(|_| !is_dry && to.is_none() && allow_repeats != Some(true)) {
         return Err(doubt.clone().into());
     }
-    let blocked = preview.as_ref().and_then(|it| it.blocked);
-    let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, command.to.as_ref(), gaps.as_deref()));
+    let blocked = preview.blocked;
+    let plan = blocked.is_none().then(|| plan(preview, command.to.as_ref(), gaps.as_deref()));
     let plan = plan.map(|it| seal(add_doubts(it, &doubts)));
     if !is_dry && plan.as_ref().zip(digest).is_some_and(|(plan, previewed)| plan.digest != previewed) {
         let detail = format!("instance {:?} has advanced since the preview", id.as_str());
@@ -116,7 +91,7 @@ async fn rewind(
         let detail = format!("reset {:?} to event {event}{consent}", id.as_str());
         app.note_or_log(AdminOp::Rewind, &path.hub, &detail).await.map_err(Problem::after_change)?;
     }
-    Ok(JsonBody(Done { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan }))
+    Ok(Done { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan })
 }
 
 /// Previews the command, and completes a reset with the events of descendants. Also returns which of those are unknown.
@@ -124,15 +99,15 @@ async fn prepare(
     hub: &Hub,
     id: &InstanceId,
     command: &mut Rewind,
-) -> Result<(Option<Preview>, Option<String>), Problem> {
+) -> Result<(Preview, Option<String>), Problem> {
     let mut planned = hub.preview_rewind(id, command).await?;
-    let (Some(to), Some(first)) = (&mut command.to, &mut planned) else { return Ok((planned, None)) };
-    let Some(discarded) = first.discarded.take() else {
+    let Some(to) = &mut command.to else { return Ok((planned, None)) };
+    let Some(discarded) = planned.discarded.take() else {
         // Matches no execution: without the events, the reset must not apply even if its obstacle goes away.
         "none".clone_into(&mut to.execution);
         return Ok((planned, None));
     };
-    to.execution.clone_from(&first.execution);
+    to.execution.clone_from(&planned.execution);
     let gaps = reset_events::collect(hub, *discarded, to).await?;
     if !to.resent.is_empty() {
         planned = hub.preview_rewind(id, command).await?;
@@ -162,20 +137,23 @@ fn seal(plan: RewindPlan) -> RewindPlan {
 
 fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
     let cause = match blocked.obstacle() {
-        Obstacle::NotFound | Obstacle::NotFailed | Obstacle::TooLarge | Obstacle::UsedEntities => {
+        RewindRefusal::NotFound
+        | RewindRefusal::NotFailed
+        | RewindRefusal::TooLarge
+        | RewindRefusal::UsedEntities => {
             return refused(blocked.into(), id);
         }
-        Obstacle::LostLocks => {
+        RewindRefusal::LostLocks => {
             let detail = format!(
                 "instance {:?} failed in a critical section, and its entities may have changed since; check them, then pass --relock",
                 id.as_str()
             );
             return Problem::new(&codes::REWIND_IMPOSSIBLE, detail);
         }
-        Obstacle::NoSuchEvent => "its history has no such event, or no turn yet",
-        Obstacle::OtherExecution => "it has a new execution with other event numbers",
-        Obstacle::CriticalSection => "the event is inside a critical section",
-        Obstacle::OpenCall => "an earlier entity call has no reply",
+        RewindRefusal::NoSuchEvent => "its history has no such event, or no turn yet",
+        RewindRefusal::OtherExecution => "it has a new execution with other event numbers",
+        RewindRefusal::CriticalSection => "the event is inside a critical section",
+        RewindRefusal::OpenCall => "an earlier entity call has no reply",
     };
     let mut detail = format!("cannot reset instance {:?}: {cause}", id.as_str());
     detail.extend(blocked.earlier.map(|event| format!("; the nearest valid event is {event} before it")));
@@ -191,9 +169,10 @@ fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
 fn plan(preview: Preview, reset: Option<&ResetPoint>, gaps: Option<&str>) -> RewindPlan {
     let Preview { execution, steps, omitted, notified_parent, unlocked, relocked, only_replays, .. } =
         preview;
-    let repeats =
-        |kind: &str| steps.iter().any(|it| it.fate() == Fate::RunsAgain && it.kind.starts_with(kind));
-    let kept = steps.iter().rfind(|it| only_replays && it.fate() == Fate::StaysFailed);
+    let repeats = |kind: &str| {
+        steps.iter().any(|it| it.outcome() == StepOutcome::RunsAgain && it.kind.starts_with(kind))
+    };
+    let kept = steps.iter().rfind(|it| only_replays && it.outcome() == StepOutcome::StaysFailed);
     let warnings = [
         only_replays.then(|| {
             "No step runs again, so this changes nothing unless the code has been fixed or rolled back."
@@ -211,7 +190,7 @@ fn plan(preview: Preview, reset: Option<&ResetPoint>, gaps: Option<&str>) -> Rew
         }),
         gaps.map(|it| format!("Some events of sub-orchestrations may be lost, which requires --allow-event-loss: {it}.")),
         preview.reordered.map(|it| format!("Event {it:?} and later ones may change places with a timer or a concurrent step. {REORDERED}")),
-        (preview.withheld > 0).then(|| format!("Events that still wait for repeated steps ({}) are kept.", preview.withheld)),
+        (preview.buffered > 0).then(|| format!("Events that still wait for repeated steps ({}) are kept.", preview.buffered)),
         (!unlocked.is_empty()).then(|| {
             format!("Its unfinished critical section is abandoned, which unlocks {}.", unlocked.join(", "))
         }),
@@ -223,11 +202,11 @@ fn plan(preview: Preview, reset: Option<&ResetPoint>, gaps: Option<&str>) -> Rew
         (omitted > 0).then(|| format!("{omitted} more steps are not listed.")),
     ];
     let steps = steps.into_iter().map(|step| {
-        let effect = match step.fate() {
-            Fate::RunsAgain => RUNS_AGAIN,
-            Fate::Continues => "continues",
-            Fate::Delivered => "delivered again",
-            Fate::StaysFailed => "stays failed",
+        let effect = match step.outcome() {
+            StepOutcome::RunsAgain => RUNS_AGAIN,
+            StepOutcome::Continues => "continues",
+            StepOutcome::Delivered => "delivered again",
+            StepOutcome::StaysFailed => "stays failed",
         };
         RewindStep {
             event: step.event,

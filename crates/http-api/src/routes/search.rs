@@ -3,95 +3,62 @@
 //! A bulk action keeps no state on the server: the caller holds the previewed instances. Its `created_before` excludes
 //! the instances that it restarts, so an interrupted action can be previewed and applied again.
 
-#[cfg(test)]
-use api::InstanceQuery;
-use api::{BulkAction, BulkRequest, BulkResult, InstanceCount, SCHEMA};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{ActOnInstances, BulkAction, BulkRequest, BulkResult, CountInstances, InstanceCount, SCHEMA};
 use engine::catalog::AdminOp;
 use engine::id::InstanceId;
 use engine::time::Timestamp;
-use http::request::Parts;
-use node::lists;
+use node::lists::Found;
 use operations::admin::convert::{parse_time, time};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use super::bulk::{Operation, Scope, admin_op};
 use super::filter::Selection;
-use crate::extract::{HubPath, Json};
+use crate::adapter::{Call, route};
 use crate::instance_filter::Filter;
-use crate::permits::Need;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
+use crate::route_table::Route;
 use crate::stale_reads::ReadMode;
 use crate::{App, cursor};
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        count => Need::Hub(Action::Read),
-        act => Need::Hub(Action::Write),
-    }
+    vec![route(count), route(act)]
 }
 
-/// Counts the instances that match a filter.
-///
-/// While `next` is set, repeat the request with it and add up the counts. `limit` and `values` are ignored.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instance-count",
-    tag = "instances", operation_id = "countInstances",
-    params(("hub" = String, Path), InstanceQuery, AgeMax),
-    responses((status = 200, body = InstanceCount))
-)]
 async fn count(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Selection { filter, identity, cursor, .. }: Selection,
+    app: App,
+    CountInstances { hub, query }: CountInstances,
     read_mode: ReadMode,
-) -> Result<JsonBody<InstanceCount>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&hub))?;
-    let name = format!("count of {hub}: {identity}");
+) -> Result<InstanceCount, Problem> {
+    let Selection { filter, identity, cursor, .. } = Selection::parse(&app, query)?;
+    let name = cursor::list(&app, &hub, format!("count of {hub}: {identity}")).await;
     let after = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
     let from = cursor::list_place(after, InstanceId::parse)?;
     let read = Box::pin(async {
         let hub = app.hub(&hub).await?;
-        Ok::<_, Problem>(lists::count(&hub, &filter.search(None), from).await?)
+        Ok::<_, Problem>(filter.selection(&hub, None)?.count(&hub, from).await?)
     });
-    let ((count, next), as_of) = read_mode.read(&app, read).await?;
+    let (Found { count, next, scan, .. }, as_of) = read_mode.read(&app, read).await?;
     let next = next.map(|place| cursor::write(&name, &cursor::list_text(place)));
-    Ok(JsonBody(InstanceCount { schema: SCHEMA, count, as_of, next }))
+    Ok(InstanceCount { schema: SCHEMA, count, as_of, next, scan })
 }
 
-/// Applies an action to the instances that match a filter.
-///
-/// Preview it with `dry_run`. To apply it, pass the preview's `created_before` and `instances`. Without `instances`, a
-/// request handles up to `limit` matches, and refuses those that have changed since `created_before`. While `next` is
-/// set, repeat the request with it and add up the results.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instance-actions",
-    tag = "instances", operation_id = "actOnInstances",
-    params(("hub" = String, Path), InstanceQuery),
-    request_body = BulkRequest,
-    responses((status = 200, body = BulkResult))
-)]
 async fn act(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-    Selection { filter, identity, limit, cursor }: Selection,
-    head: Parts,
-    Json(mut request): Json<BulkRequest>,
-) -> Result<JsonBody<BulkResult>, Problem> {
+    app: App,
+    ActOnInstances { hub, query, body: mut request }: ActOnInstances,
+    call: Call,
+) -> Result<BulkResult, Problem> {
+    let Selection { filter, identity, limit, cursor } = Selection::parse(&app, query)?;
     let BulkRequest { action, dry_run, more, .. } = request;
     app.allow(if action == BulkAction::Purge { Action::Purge } else { Action::Write }, Resource::Hub(&hub))?;
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let previewed = request.instances.take().map(super::bulk::parse_targets).transpose()?;
     let operation = Operation::parse(request)?;
-    if head.headers.contains_key("outlast-when-unreachable") {
+    if call.head.headers.contains_key("outlast-when-unreachable") {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "a bulk action cannot be queued"));
     }
-    if identity != format!("{filter:?}") {
+    let reads_clock = filter.expression.as_ref().is_some_and(|it| it.reads_clock());
+    if identity != format!("{filter:?}") || (reads_clock && !dry_run && previewed.is_none()) {
         let detail = "a bulk action needs fixed times, or it would match more than its preview";
         return Err(Problem::new(&codes::PARAMETER_INVALID, detail));
     }
@@ -108,16 +75,16 @@ async fn act(
         None => (app.api.wall(), None),
     };
     let cutoff = filter.created_before.map_or(started, |given| given.min(started));
-    let search = Filter { created_before: Some(cutoff), ..filter }.search(Some(action));
+    let selection = Filter { created_before: Some(cutoff), ..filter }.selection(&hub, Some(action))?;
     let (is_first, from) = (after.is_none(), cursor::list_place(after, InstanceId::parse)?);
-    let scope = Scope { hub: &hub, search: &search, started };
+    let scope = Scope { hub: &hub, selection: &selection, started };
     let (result, next) = if dry_run {
         Box::pin(operation.preview(&scope, from)).await?
     } else {
         if is_first {
             // An approval covers exactly this text.
             let with = if operation.recursive { ", with sub-orchestrations" } else { "" };
-            let detail = format!("begun{with}: {}", head.uri.query().unwrap_or_default());
+            let detail = format!("begun{with}: {}", call.head.uri.query().unwrap_or_default());
             app.note(admin_op(action), hub.name(), detail).await?;
         }
         let (result, next) = match previewed {
@@ -135,7 +102,7 @@ async fn act(
     };
     let created_before = time(cutoff);
     let next = next.map(|it| signer.write(started, &cursor::list_text(it)));
-    Ok(JsonBody(BulkResult { schema: SCHEMA, created_before, next, ..result }))
+    Ok(BulkResult { schema: SCHEMA, created_before, next, ..result })
 }
 
 /// Signs the start time and position of one bulk action, so that a caller cannot widen it.

@@ -1,49 +1,28 @@
-//! Handlers for a task hub's workers and recent load.
+//! Handlers for a task hub's workers, backlog and recent load.
 
-use api::{Trend, TrendQuery, WorkerList};
-use axum::Json as JsonBody;
-use axum::extract::State;
-use runtime::auth::{Action, Resource};
+use api::{Backlog, ListWorkers, ShowBacklog, ShowTrend, Trend, WorkerList};
 
 use crate::App;
-use crate::extract::{HubPath, Params};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::page_size;
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
+use crate::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        workers => Need::Hub(Action::Read),
-        trend => Need::Hub(Action::Read),
-    }
+    vec![route(workers), route(backlog), route(trend)]
 }
 
-/// Lists the connected workers of a task hub.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/workers",
-    tag = "hubs", operation_id = "listWorkers",
-    params(("hub" = String, Path)),
-    responses((status = 200, body = WorkerList))
-)]
-async fn workers(State(app): State<App>, HubPath(name): HubPath) -> Result<JsonBody<WorkerList>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&name))?;
-    let (node, hub) = (app.node()?, app.hub(&name).await?);
-    Ok(JsonBody(node.workers(&hub).await))
+async fn backlog(app: App, ShowBacklog { hub: name, query }: ShowBacklog) -> Result<Backlog, Problem> {
+    let (limit, node, hub) = (page_size(query.limit)?, app.node()?, app.hub(&name).await?);
+    Ok(node.reports().backlog(&hub, query.tenant, limit).await)
 }
 
-/// Returns a task hub's starts, failures and backlog over time.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/trend",
-    tag = "hubs", operation_id = "showTrend",
-    params(("hub" = String, Path), TrendQuery),
-    responses((status = 200, body = Trend))
-)]
-async fn trend(
-    State(app): State<App>,
-    HubPath(name): HubPath,
-    Params(query): Params<TrendQuery>,
-) -> Result<JsonBody<Trend>, Problem> {
-    app.allow(Action::Read, Resource::Hub(&name))?;
+async fn workers(app: App, ListWorkers { hub: name }: ListWorkers) -> Result<WorkerList, Problem> {
     let (node, hub) = (app.node()?, app.hub(&name).await?);
-    Ok(JsonBody(node.trend(&hub, query.range).await))
+    Ok(node.reports().workers(&hub).await)
+}
+
+async fn trend(app: App, ShowTrend { hub: name, query }: ShowTrend) -> Result<Trend, Problem> {
+    let (node, hub) = (app.node()?, app.hub(&name).await?);
+    Ok(node.reports().trend(&hub, query.range).await)
 }

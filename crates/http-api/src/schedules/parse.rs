@@ -118,7 +118,7 @@ pub(super) fn shown(view: ScheduleView) -> Schedule {
         (None, Some(_)) => ScheduleState::Active,
         (None, None) => ScheduleState::Over,
     };
-    let moment = |moment: Option<engine::partition::command::Moment>| moment.map(|at| time(at.into()));
+    let moment = |moment: Option<engine::time::StoredTimestamp>| moment.map(|at| time(at.into()));
     let next_runs =
         std::iter::successors(view.next, |tick| plan::next_after(&spec, *tick)).take(3).map(time).collect();
     Schedule {

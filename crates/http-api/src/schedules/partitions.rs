@@ -144,8 +144,10 @@ mod tests {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         // A new cluster stores no fingerprints until it has raised its cluster version.
-        until(async || member.node.gateway().agreed().cluster_version() == engine::catalog::CLUSTER_VERSION)
-            .await;
+        until(async || {
+            member.node.gateway().cluster_version().get() == engine::cluster_version::CLUSTER_VERSION
+        })
+        .await;
         let (hub, at) = (member.hub().await, |seconds| Timestamp::new(seconds, 0));
         let put_at = async |now, key: &str, every| {
             let spec =

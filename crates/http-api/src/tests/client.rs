@@ -1,45 +1,6 @@
-//! Checks the typed client of the `api` crate against the declared routes.
-
-use std::collections::BTreeSet;
+//! Sends requests of the typed client through the router.
 
 use super::*;
-
-/// Routes that serve probes, metrics or documentation, and have no client operation.
-const UNTYPED: [&str; 7] = [
-    "/healthz",
-    "/readyz",
-    "/readyz/hubs/{hub}",
-    "/metrics",
-    "/api/v1/openapi.json",
-    "/api/v1/docs",
-    "/api/v1/errors/{code}",
-];
-
-/// The schema that a request body or response refers to, possibly as an alternative to `null`.
-fn schema_name(message: &Value) -> Option<&str> {
-    let schema = &message["content"]["application/json"]["schema"];
-    let mut candidates = schema["oneOf"].as_array().into_iter().flatten().chain([schema]);
-    candidates.find_map(|it| it["$ref"].as_str()?.rsplit('/').next())
-}
-
-#[test]
-fn client_operations_match_the_declared_routes() {
-    let document: Value = serde_json::from_str(document()).unwrap();
-    let operations = api::operations();
-    let client: BTreeSet<_> = operations.iter().map(|it| (it.method.as_str(), it.path)).collect();
-    let declared = routes::TABLE.permits.iter().map(|(method, path, _)| (*method, path.as_str()));
-    assert_eq!(client, declared.filter(|(_, path)| !UNTYPED.contains(path)).collect());
-    for operation in &operations {
-        let route = &document["paths"][operation.path][operation.method.as_str().to_lowercase()];
-        let parameters = route["parameters"].as_array().into_iter().flatten();
-        let query: Vec<_> =
-            parameters.filter(|it| it["in"] == "query").filter_map(|it| it["name"].as_str()).collect();
-        assert_eq!(operation.query, query, "{operation:?}");
-        assert_eq!(operation.body.as_deref(), schema_name(&route["requestBody"]), "{operation:?}");
-        let success = route["responses"].as_object().unwrap().values().next().unwrap();
-        assert_eq!(operation.response.as_deref(), schema_name(success), "{operation:?}");
-    }
-}
 
 async fn call<T: serde::de::DeserializeOwned>(server: &Api, operation: api::Request<T>) -> T {
     let head =

@@ -100,7 +100,7 @@ impl Api {
         let config = loader.load().unwrap().config;
         let place = Place::alone(&config.location.site);
         let node = Box::pin(Node::start(config, platform, metrics, place)).await.unwrap();
-        Self { _running: Some(Running(Arc::clone(&node))), ..Self::of(&node, node.clock()) }
+        Self { _running: Some(Running(Arc::clone(&node))), ..Self::of(&node, node.time().clock()) }
     }
 
     /// A single node with the empty hub `orders`.
@@ -133,7 +133,7 @@ impl Api {
             }))
         };
         register(1, "west", "a").await;
-        Box::pin(api.node.create_hub("orders", (2, Mode::Conservative), "ann")).await.unwrap();
+        Box::pin(api.node.hub_admin().create("orders", (2, Mode::Conservative), "ann")).await.unwrap();
         register(2, "east", "b").await;
         register(3, "north", "b").await;
         api.place(&[1, 2, 3]).await;
@@ -142,7 +142,7 @@ impl Api {
 
     /// Sets the desired nodes of partition 0 of `orders`.
     pub(crate) async fn place(&self, nodes: &[u64]) {
-        let (hub, layout) = (self.hub("orders").await.id(), self.node.layout().await.unwrap());
+        let (hub, layout) = (self.hub("orders").await.id(), self.node.layouts().read().await.unwrap());
         let version = layout.placement(hub, engine::id::PartitionId(0)).unwrap().version;
         self.commit(catalog::Command::PlaceReplicas(PlaceReplicas {
             hub: hub.0,
@@ -161,7 +161,7 @@ impl Api {
 
     /// Opens or creates a hub.
     pub(crate) async fn hub(&self, name: &str) -> Arc<Hub> {
-        Box::pin(self.node.hub(name)).await.unwrap()
+        Box::pin(self.node.hubs().get_or_create(name)).await.unwrap()
     }
 
     pub(crate) async fn send(&self, request: Request<Body>) -> Reached {

@@ -20,7 +20,7 @@ async fn openapi_document_matches_the_routes() {
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     assert_eq!(document["openapi"].as_str().map(|version| &version[..3]), Some("3.1"));
     let described = document["paths"].as_object().expect("there are paths");
-    for (_, path, _) in &routes::TABLE.permits {
+    for path in routes::TABLE.routes.iter().map(|it| it.path) {
         assert!(described.contains_key(path), "{path} is not described");
     }
     for (path, item) in described {

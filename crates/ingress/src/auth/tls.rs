@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use peers::Refusal;
 use peers::identity::validity::end_of;
-use peers::net::Wall;
+use peers::net::ValidityClock;
 use platform::{Clock, Disk};
 use runtime::observe::codes;
 use runtime::{config, pem, text};
@@ -32,14 +32,14 @@ pub enum Protocol {
 
 /// The contents of the files.
 #[derive(Clone, PartialEq, Eq)]
-struct Texts {
+struct PemFiles {
     certificate: String,
     key: String,
-    client_authority: Option<String>,
+    client_ca: Option<String>,
 }
 
 #[derive(Debug)]
-struct Offered {
+struct ServerConfigs {
     grpc: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
     /// Expiry of the leaf certificate, since the Unix epoch.
@@ -50,12 +50,12 @@ struct Offered {
 /// Verifies client certificates; `None` if none are accepted.
 pub(super) type Trust = Option<Arc<dyn ClientCertVerifier>>;
 
-struct Now {
+struct ReloadState {
     /// The contents at the last load attempt, valid or not.
-    tried: Texts,
+    tried: PemFiles,
     /// Consecutive failures to read the files.
     unread: u32,
-    offered: Offered,
+    offered: ServerConfigs,
 }
 
 /// The current TLS configuration and the files that it was loaded from.
@@ -63,7 +63,7 @@ pub struct Certificates {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     files: config::Tls,
-    now: Mutex<Now>,
+    now: Mutex<ReloadState>,
     trust: watch::Sender<Trust>,
 }
 
@@ -86,7 +86,7 @@ impl Certificates {
             clock,
             files: files.clone(),
             trust,
-            now: Mutex::new(Now { tried, unread: 0, offered }),
+            now: Mutex::new(ReloadState { tried, unread: 0, offered }),
         })
     }
 
@@ -104,7 +104,7 @@ impl Certificates {
         if texts == now.tried {
             return;
         }
-        let has_expired = |it: &Offered| it.ends.is_some_and(|end| end <= self.clock.wall());
+        let has_expired = |it: &ServerConfigs| it.ends.is_some_and(|end| end <= self.clock.wall());
         match offer(&texts, &self.clock) {
             Ok(offered) if has_expired(&offered) && !has_expired(&now.offered) => {
                 not_reloaded("tls.certificate has expired");
@@ -147,25 +147,25 @@ fn not_reloaded(why: &str) {
     );
 }
 
-fn read(files: &config::Tls, disk: &dyn Disk) -> Result<Texts, String> {
+fn read(files: &config::Tls, disk: &dyn Disk) -> Result<PemFiles, String> {
     let one = |path: &Path| {
         let text = text::read(disk, path, FILE_BYTES_MAX).map(text::Decoded::lossy);
         text.map_err(|error| format!("{}: {error}", path.display()))
     };
-    Ok(Texts {
+    Ok(PemFiles {
         certificate: one(&files.certificate)?,
         key: one(&files.key)?,
-        client_authority: files.client_authority.as_deref().map(one).transpose()?,
+        client_ca: files.client_ca.as_deref().map(one).transpose()?,
     })
 }
 
-fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
+fn offer(texts: &PemFiles, clock: &Arc<dyn Clock>) -> Result<ServerConfigs, String> {
     let provider = runtime::crypto::provider();
     let builder =
-        ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(Wall(Arc::clone(clock))))
+        ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(ValidityClock(Arc::clone(clock))))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
-    let trust = match &texts.client_authority {
+    let trust = match &texts.client_ca {
         None => None,
         Some(authority) => {
             let mut roots = RootCertStore::empty();
@@ -207,5 +207,5 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         config.alpn_protocols = vec![alpn.to_vec()];
         Arc::new(config)
     };
-    Ok(Offered { grpc: with_alpn(b"h2"), http: with_alpn(b"http/1.1"), ends, trust })
+    Ok(ServerConfigs { grpc: with_alpn(b"h2"), http: with_alpn(b"http/1.1"), ends, trust })
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::catalog::{Lease, Party};
+use engine::catalog::{Lease, LeaseOwner};
 use futures_util::stream::{Stream, try_unfold};
 use node::Hub;
 use node::leases::claim::{Claim, LeaseError};
 use outlast_proto::worker as proto;
-use partition::dispatch::{Whose, WorkCounts};
+use partition::dispatch::{WorkCounts, WorkerFilter};
 use prost::Message as _;
 use runtime::observe::codes;
 use runtime::webhook::envelope::cause;
@@ -25,7 +25,7 @@ pub(super) async fn make_primary(
     _request: proto::MakePrimaryRequest,
 ) -> Result<proto::LeaseState, Status> {
     let hub = call.hub().await?.name().to_owned();
-    let caller = party(&call)?;
+    let caller = caller_of(&call)?;
     let (site, app) = (caller.site.to_owned(), Some(caller.app.to_owned()));
     let claim = Claim { hub, caller: call.principal.clone(), site, app };
     match (call.shared.options.take_over)(Arc::clone(&call.shared.node), claim).await {
@@ -59,9 +59,9 @@ async fn next_state(
     hub: &Arc<Hub>,
     sent: Option<&proto::LeaseState>,
 ) -> Result<proto::LeaseState, Status> {
-    let (caller, node) = (party(call)?, &call.shared.node);
-    let (mut leases, mut hubs) = (hub.lease(), node.hub_changes());
-    while node.open_hub_of(hub.id()).is_some_and(|open| Arc::ptr_eq(&open, hub)) {
+    let (caller, node) = (caller_of(call)?, &call.shared.node);
+    let (mut leases, mut hubs) = (hub.lease(), node.hub_registry().changes());
+    while node.hub_registry().by_id(hub.id()).is_some_and(|open| Arc::ptr_eq(&open, hub)) {
         let current = leases.borrow_and_update().as_ref().map(|lease| state(lease, caller));
         if let Some(changed) = current.filter(|current| Some(current) != sent) {
             return Ok(changed);
@@ -84,22 +84,19 @@ pub(super) async fn backlog(
     if standby::must_wait(&call).await? {
         return Ok(proto::Backlog::default());
     }
-    let (hub, caller) = (call.hub().await?, party(&call)?);
+    let (hub, caller) = (call.hub().await?, caller_of(&call)?);
     let counted = async { hub.backlog(caller).await.map_err(|error| status::unavailable(&error)) };
-    let Some(WorkCounts { orchestrations, activities, entities }) = in_bulk(&hub, counted).await? else {
-        let detail = "a node of an older release cannot count its backlog; finish the upgrade";
-        return Err(status::coded(&codes::NODES_OLDER, Code::FailedPrecondition, detail));
-    };
+    let WorkCounts { orchestrations, activities, entities } = in_bulk(&hub, counted).await?;
     Ok(proto::Backlog { orchestrations, activities, entities })
 }
 
-fn party(call: &Call) -> Result<Party<'_>, Status> {
-    Ok(Party { site: call.site()?, app: call.app()? })
+fn caller_of(call: &Call) -> Result<LeaseOwner<'_>, Status> {
+    Ok(LeaseOwner { site: call.site()?, app: call.app()? })
 }
 
-fn state(lease: &Lease, caller: Party<'_>) -> proto::LeaseState {
+fn state(lease: &Lease, caller: LeaseOwner<'_>) -> proto::LeaseState {
     proto::LeaseState {
-        is_primary: lease.is_every_sites() || Whose::from(lease.party()).includes(caller.site, caller.app),
+        is_primary: WorkerFilter::of_lease(lease).includes(caller.site, caller.app),
         epoch: lease.epoch,
         owner_site: lease.owner.clone(),
         owner_app: lease.app.clone(),

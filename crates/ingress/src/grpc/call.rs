@@ -20,6 +20,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::compression::InflatedShare;
+use super::origin::{Origin, UNREADABLE, metadata_value};
 use super::peer::Peer;
 use super::rpc::Rpc;
 use super::serve::Shared;
@@ -30,15 +31,6 @@ use crate::request_id;
 use crate::unread::Unread;
 
 const KEY_BYTES_MAX: usize = 256;
-/// Placeholder for metadata that is not ASCII.
-const UNREADABLE: &str = "\u{fffd}";
-
-/// The first value of a lower-case key. A call has so few entries that comparing them costs less than
-/// validating and hashing the key.
-pub(super) fn metadata_value<'a>(metadata: &'a MetadataMap, key: &str) -> Option<&'a http::HeaderValue> {
-    let headers: &http::HeaderMap = metadata.as_ref();
-    headers.iter().find(|(name, _)| name.as_str() == key).map(|(_, value)| value)
-}
 
 /// A call before authentication.
 #[derive(Debug, Clone)]
@@ -56,10 +48,8 @@ pub(super) struct UnauthenticatedCall {
 pub(super) struct Call {
     pub(super) shared: Arc<Shared>,
     pub(super) rpc: Rpc,
-    pub(super) metadata: MetadataMap,
+    origin: Origin,
     pub(super) principal: Principal,
-    /// Shared by the calls of one connection.
-    pub(super) peer: Arc<Peer>,
     pub(super) unread: Arc<Unread>,
     connection: Option<Arc<ClientConnection>>,
     /// The `taskhub` entry, in the catalog's spelling.
@@ -69,6 +59,14 @@ pub(super) struct Call {
 /// Whether Outlast's Rust SDK sent the request.
 pub(super) fn is_rust_sdk(metadata: &MetadataMap) -> bool {
     metadata.get("x-user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"outlast-sdk-rust/"))
+}
+
+impl std::ops::Deref for Call {
+    type Target = Origin;
+
+    fn deref(&self) -> &Origin {
+        &self.origin
+    }
 }
 
 impl Call {
@@ -85,11 +83,19 @@ impl Call {
                 .inspect_err(|_| peer.liveness.on_unauthenticated(rpc))
                 .map_err(status::unproved)?,
         };
-        let mut call = Self { shared, rpc, metadata, principal, peer, unread, connection, hub_name: None };
+        let mut call = Self {
+            shared,
+            rpc,
+            origin: Origin { metadata, peer },
+            principal,
+            unread,
+            connection,
+            hub_name: None,
+        };
         call.hub_name = call.text("taskhub").map(Box::from);
         // Creating and deleting a hub take its exact name.
         if rpc.action() != Action::Administer && call.hub_name.is_some() {
-            let name = call.shared.node.respell_hub(call.hub_name()).await;
+            let name = call.shared.node.hubs().respell(call.hub_name()).await;
             if let Some(name) = name.map_err(|error| status::unavailable(&error))? {
                 call.hub_name = Some(name.into());
             }
@@ -98,7 +104,19 @@ impl Call {
             call.audit_denial().await;
             return Err(denied);
         }
+        if matches!(rpc, Rpc::QueryInstances | Rpc::ListInstanceIds | Rpc::QueryEntities) {
+            call.log_read("");
+        }
         Ok(call)
+    }
+
+    /// Logs the call if it may return payloads, and the hub asks for that. `id` is empty for a list.
+    fn log_read(&self, id: &str) {
+        let is_read =
+            matches!(self.rpc.action(), Action::Read | Action::Replay) || self.rpc == Rpc::CallEntity;
+        if is_read {
+            self.shared.node.config().hubs.log_read(&self.principal, self.hub_name(), (self.rpc.name(), id));
+        }
     }
 
     /// Audits a denied call that would have ended or removed instances, or changed a hub.
@@ -150,51 +168,6 @@ impl Call {
         }
     }
 
-    /// An unreadable value becomes an invalid placeholder, because `None` would select a default.
-    fn text(&self, key: &str) -> Option<&str> {
-        Some(metadata_value(&self.metadata, key)?.to_str().unwrap_or(UNREADABLE))
-    }
-
-    /// The caller's user agent.
-    pub(super) fn agent(&self) -> Option<&str> {
-        self.text("user-agent")
-    }
-
-    /// The caller's address and SDK, for diagnostics.
-    pub(super) fn describe_worker(&self) -> String {
-        let agent = self.text("x-user-agent").or(self.agent()).unwrap_or("unknown SDK");
-        let address = self.peer.address.map(|address| format!("{address}, ")).unwrap_or_default();
-        format!("{address}{agent:.100}")
-    }
-
-    /// Whether an SDK in Go is calling.
-    pub(super) fn is_go(&self) -> bool {
-        self.agent().is_some_and(|agent| agent.contains("grpc-go/"))
-    }
-
-    /// Whether an SDK in Python is calling.
-    pub(super) fn is_python(&self) -> bool {
-        self.agent().is_some_and(|agent| agent.contains("grpc-python"))
-    }
-
-    /// Whether the storage provider for Durable Functions is calling.
-    pub(super) fn is_functions_provider(&self) -> bool {
-        self.text("outlast-history") == Some("native")
-    }
-
-    /// Whether histories must be adapted to the .NET SDK. Other users of its two gRPC libraries can opt out.
-    pub(super) fn needs_dotnet_history(&self) -> Result<bool, Status> {
-        let agent = self.agent().unwrap_or_default();
-        match self.text("outlast-history") {
-            None => Ok(["grpc-dotnet/", "grpc-csharp/"].iter().any(|library| agent.starts_with(library))),
-            Some("native") => Ok(false),
-            Some(_) => Err(status::invalid(
-                &codes::METADATA_INVALID,
-                "\"outlast-history\" must be `native` or omitted",
-            )),
-        }
-    }
-
     /// The name of the call's hub.
     pub(super) fn hub_name(&self) -> &str {
         self.hub_name.as_deref().filter(|name| !name.is_empty()).unwrap_or(HUB_DEFAULT)
@@ -215,20 +188,22 @@ impl Call {
     pub(super) async fn hub(&self) -> Result<Arc<Hub>, Status> {
         let name = self.hub_name();
         self.authorize(Resource::Hub(name))?;
-        self.shared.node.hub(name).await.map_err(|error| status::hub(&error))
+        self.shared.node.hubs().get_or_create(name).await.map_err(|error| status::hub(&error))
     }
 
     /// Parses an instance id and authorizes access to it.
     pub(super) fn instance(&self, id: &str) -> Result<InstanceId, Status> {
-        let id = check::instance_id(self.shared.node.gateway().agreed().cluster_version(), id)?;
+        let id = check::instance_id(id)?;
         self.authorize(Resource::Instance(self.hub_name(), &id))?;
+        self.log_read(id.as_str());
         Ok(id)
     }
 
     /// Parses an entity id and authorizes access to it.
     pub(super) fn entity(&self, id: &str) -> Result<EntityId, Status> {
-        let id = check::entity_id(self.shared.node.gateway().agreed().cluster_version(), id)?;
+        let id = check::entity_id(id)?;
         self.authorize(Resource::Instance(self.hub_name(), id.as_instance()))?;
+        self.log_read(id.as_str());
         Ok(id)
     }
 
@@ -263,7 +238,7 @@ impl Call {
         Ok(key.map(|key| request_id(&format!("{} {instance}", self.rpc.name()), key)))
     }
 
-    fn idempotency_key(&self) -> Result<Option<&str>, Status> {
+    pub(super) fn idempotency_key(&self) -> Result<Option<&str>, Status> {
         match self.text("idempotency-key") {
             None => Ok(None),
             Some(key) if key.is_empty() || key == UNREADABLE || key.len() > KEY_BYTES_MAX => {
@@ -277,14 +252,15 @@ impl Call {
     /// Executes a command on the call's hub.
     pub(super) async fn submit(&self, instance: &InstanceId, command: Command) -> Result<Reply, Status> {
         let hub = self.hub().await?;
-        hub.submit(instance, command).await.map_err(|error| status::unavailable(&error))
+        hub.submit(instance, self.principal.sign(command)).await.map_err(|error| status::unavailable(&error))
     }
 
     /// Generates an instance id. An idempotency key always gives the same id, so that a retry reaches the partition
     /// that has seen the key.
     pub(super) fn new_instance_id(&self) -> Result<String, Status> {
         let key = self.idempotency_key()?;
-        Ok(key.map_or_else(|| self.shared.node.new_instance_id(), |key| hex::id_of(key.as_bytes())))
+        Ok(key
+            .map_or_else(|| self.shared.node.platform().new_instance_id(), |key| hex::id_of(key.as_bytes())))
     }
 
     /// A unique id of 32 hex digits.

@@ -7,21 +7,20 @@ use std::collections::{BTreeMap, HashMap};
 
 use engine::id::{EntityId, InstanceId};
 use engine::limits;
-use engine::partition::command::Moment;
 use engine::payload::has_mark;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use runtime::observe::codes;
 use tonic::Status;
 
 use super::status::invalid;
 
 /// An instance id. Ids of the form `@name@key` belong to entities.
-pub(super) fn instance_id(cluster_version: u32, text: &str) -> Result<InstanceId, Status> {
+pub(super) fn instance_id(text: &str) -> Result<InstanceId, Status> {
     if EntityId::is_meant(text) {
         let message = format!("{text:?} is an entity id, not an orchestration id");
         return Err(invalid(&codes::ID_INVALID, message));
     }
-    InstanceId::parse_in(cluster_version, text)
+    InstanceId::parse(text)
         .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
@@ -32,8 +31,8 @@ pub(super) fn root_id(text: &str) -> Result<InstanceId, Status> {
 }
 
 /// An entity's id.
-pub(super) fn entity_id(cluster_version: u32, text: &str) -> Result<EntityId, Status> {
-    EntityId::parse_in(cluster_version, text)
+pub(super) fn entity_id(text: &str) -> Result<EntityId, Status> {
+    EntityId::parse(text)
         .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
@@ -118,8 +117,8 @@ pub(super) fn time(time: prost_types::Timestamp) -> Timestamp {
 }
 
 /// A start in the future; 1970 is what the JavaScript SDK sends for "none".
-pub(super) fn scheduled_start(start: Option<prost_types::Timestamp>) -> Option<Moment> {
-    start.map(time).filter(|start| start.seconds() > 0).map(Moment::from)
+pub(super) fn scheduled_start(start: Option<prost_types::Timestamp>) -> Option<StoredTimestamp> {
+    start.map(time).filter(|start| start.seconds() > 0).map(StoredTimestamp::from)
 }
 
 #[cfg(test)]
@@ -135,9 +134,9 @@ mod tests {
 
     #[test]
     fn entity_id_is_not_a_valid_orchestration_id() {
-        assert!(instance_id(engine::catalog::CLUSTER_VERSION, "@counter@a").is_err());
-        assert!(instance_id(engine::catalog::CLUSTER_VERSION, "@counter").is_ok());
-        assert!(instance_id(engine::catalog::CLUSTER_VERSION, "a@b@c").is_ok());
+        assert!(instance_id("@counter@a").is_err());
+        assert!(instance_id("@counter").is_ok());
+        assert!(instance_id("a@b@c").is_ok());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use outlast_proto::Corked;
 use partition::runner::handle::BatchGuard;
-use runtime::accept::{Callers, accept};
+use runtime::accept::{ListenerKind, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -55,7 +55,7 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, listen
             biased;
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
-            (stream, permit) = accept(&listener, &permits, Callers::Grpc) => {
+            (stream, permit) = accept(&listener, &permits, ListenerKind::Grpc) => {
                 let service = service.of_connection(stream.peer_addr().ok());
                 connections.spawn(admit(stream, permit, service, listener_auth.clone()));
             }
@@ -115,7 +115,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     let shared = Arc::clone(&service.shared);
     let unread = Arc::clone(&service.unread);
     let mut stop = pin!(shared.until_disconnect(Phase::Stopped));
-    let (mut stopping, has_peers) = (false, shared.node.is_one_of_several());
+    let (mut stopping, has_peers) = (false, shared.node.gateway().is_clustered());
     let begun = NewCalls::default();
     let builder = builder(begun.clone(), &shared.options);
     let peer = Arc::clone(&service.peer);

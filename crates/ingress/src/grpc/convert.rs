@@ -2,7 +2,7 @@
 //!
 //! Both use the same field numbers, so the rare nested messages are converted by re-encoding.
 
-use engine::event::TraceContext;
+use engine::event::{FailureDetails, TraceContext};
 use engine::partition::StatusName;
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
@@ -39,12 +39,15 @@ pub(super) fn statuses(numbers: &[i32]) -> Option<Vec<StatusName>> {
     (numbers.is_empty() || !statuses.is_empty()).then_some(statuses)
 }
 
+/// A failure for the wire.
+pub(super) fn failure(failure: &FailureDetails) -> proto::TaskFailureDetails {
+    let bytes = failure.encode_to_vec();
+    proto::TaskFailureDetails::decode(bytes.as_slice()).expect("both sides have the same field numbers")
+}
+
 /// An instance's state for a client. Values are included only if they were requested.
 pub(super) fn state(view: InstanceView) -> proto::OrchestrationState {
-    let failure_details = view.failure.map(|failure| {
-        let bytes = failure.encode_to_vec();
-        proto::TaskFailureDetails::decode(bytes.as_slice()).expect("both sides have the same field numbers")
-    });
+    let failure_details = view.failure.as_ref().map(failure);
     proto::OrchestrationState {
         instance_id: view.instance.as_str().to_owned(),
         name: view.name,

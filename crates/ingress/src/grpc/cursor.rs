@@ -26,6 +26,9 @@ struct Stored {
     seconds: Option<i64>,
     #[prost(int32, tag = "5")]
     nanos: i32,
+    /// See [`node::Hub::transferred_as`].
+    #[prost(uint32, optional, tag = "6")]
+    hub: Option<u32>,
 }
 
 /// A position in a list sorted by completion time, then id.
@@ -36,19 +39,24 @@ pub(super) struct ByCompletion {
 }
 
 /// Encodes a position in a list sorted by partition and id.
-pub(super) fn write(Place { partition, after }: Place<impl ToString>) -> String {
+pub(super) fn write(hub: Option<u32>, Place { partition, after }: Place<impl ToString>) -> String {
     let instance = after.map(|id| id.to_string()).unwrap_or_default();
-    let stored = Stored { version: VERSION, instance, partition: Some(partition.0), ..Stored::default() };
+    let stored =
+        Stored { version: VERSION, instance, partition: Some(partition.0), hub, ..Stored::default() };
     URL_SAFE_NO_PAD.encode_to_string(stored.encode_to_vec())
 }
 
 /// The inverse of [`write`]. For the first page, SDKs send an absent, empty or "0" token.
-pub(super) fn read<Id, E>(text: Option<&str>, id: fn(&str) -> Result<Id, E>) -> Result<Place<Id>, Status> {
+pub(super) fn read<Id, E>(
+    hub: Option<u32>,
+    text: Option<&str>,
+    id: fn(&str) -> Result<Id, E>,
+) -> Result<Place<Id>, Status> {
     let Some(text) = text.filter(|text| !text.is_empty() && *text != "0") else {
         return Ok(Place::default());
     };
     let read = || {
-        let stored = decode(text)?;
+        let stored = decode(text).filter(|it| it.hub == hub)?;
         let after = if stored.instance.is_empty() { None } else { Some(id(&stored.instance).ok()?) };
         Some(Place { partition: PartitionId(stored.partition?), after })
     };
@@ -98,7 +106,9 @@ mod tests {
         let instance = InstanceId::parse("注文-1").expect("an id");
         for after in [None, Some(instance.clone())] {
             let place = Place { partition: PartitionId(7), after };
-            assert_eq!(read(Some(&write(place.clone())), InstanceId::parse).expect("ours"), place);
+            let text = write(None, place.clone());
+            assert_eq!(read(None, Some(&text), InstanceId::parse).expect("ours"), place);
+            assert!(read(Some(3), Some(&text), InstanceId::parse).is_err(), "the hub was resized");
         }
         let cursor = ByCompletion { completed: Timestamp::new(5, 6), instance };
         assert_eq!(ByCompletion::parse(Some(&cursor.to_text())).expect("ours"), Some(cursor));
@@ -107,7 +117,7 @@ mod tests {
     #[test]
     fn absent_empty_and_zero_tokens_select_the_first_page() {
         for text in [None, Some(""), Some("0")] {
-            assert_eq!(read(text, InstanceId::parse).expect("the beginning"), Place::default());
+            assert_eq!(read(None, text, InstanceId::parse).expect("the beginning"), Place::default());
         }
     }
 
@@ -116,7 +126,7 @@ mod tests {
         let other =
             ByCompletion { completed: Timestamp::ZERO, instance: InstanceId::parse("a").expect("an id") };
         for text in ["x", "!!!!", "AAAA", &other.to_text()] {
-            assert!(read(Some(text), InstanceId::parse).is_err(), "{text}");
+            assert!(read(None, Some(text), InstanceId::parse).is_err(), "{text}");
         }
     }
 }

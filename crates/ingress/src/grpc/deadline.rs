@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use super::call::metadata_value;
+use super::origin::metadata_value;
 use super::{history, status};
 
 /// Margin before the transport's deadline, unless the deadline is very short.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::id::InstanceId;
+use engine::partition::callers::Request;
 use engine::partition::effect::Refusal;
 use engine::partition::view::{HistoryPage, RecordedEvent};
 use futures_util::StreamExt as _;
@@ -86,7 +87,8 @@ impl Reader {
     async fn page(&self, after: u64) -> Result<(Bytes, String, Next), Status> {
         let read = || async {
             let HistoryPage { execution, events, next } = self.read(after).await?;
-            let chunks = chunks(events.into_iter().filter(|event| event.visible || !self.for_worker));
+            let is_sent = |it: &RecordedEvent| it.visible || !(self.for_worker || Request::is_in(&it.event));
+            let chunks = chunks(events.into_iter().filter(is_sent));
             let stored_bytes = chunks.iter().map(Bytes::len).sum();
             Ok::<_, Status>((self.framed(chunks), (execution, next, stored_bytes)))
         };
@@ -130,7 +132,7 @@ pub(super) fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
 }
 
 /// A page's events as messages of a bounded size.
-fn chunks(events: impl Iterator<Item = RecordedEvent>) -> Vec<Bytes> {
+pub(super) fn chunks(events: impl Iterator<Item = RecordedEvent>) -> Vec<Bytes> {
     let mut chunks = Vec::new();
     let (mut chunk, mut count) = (BytesMut::new(), 0);
     for RecordedEvent { event, .. } in events {

@@ -38,16 +38,16 @@ pub(super) async fn create(
     let by = call.principal.name();
     let node = &call.shared.node;
     let divided = (node.config().hubs.partitions, node.config().hubs.mode);
-    let created = match node.create_hub(name, divided, by).await {
+    let created = match node.hub_admin().create(name, divided, by).await {
         Err(HubError::Exists(_) | HubError::Deleted(_)) if request.recreate_if_exists => {
             request_approval(node, name, by).await.map_err(|error| status::hub(&error))?;
             // Attempted even if the hub is already deleted, because this is the step that a locked cluster rejects.
-            match node.upload_and_delete_hub(name, false, by).await {
+            match node.last_uploads().upload_and_delete_hub(name, false, by).await {
                 Ok(_) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
                 Err(error) => return Err(status::hub(&error)),
             }
-            node.remove_hub(name, by).await.map_err(|error| half_done(name, "deleted", &error))?;
-            match node.create_hub(name, divided, by).await {
+            node.hub_admin().remove(name, by).await.map_err(|error| half_done(name, "deleted", &error))?;
+            match node.hub_admin().create(name, divided, by).await {
                 created @ (Ok(_) | Err(HubError::Exists(_))) => created,
                 Err(error) => return Err(half_done(name, "permanently removed", &error)),
             }
@@ -66,7 +66,7 @@ async fn request_approval(node: &Arc<Node>, name: &str, by: &str) -> Result<(), 
     if !cluster_settings.needs_approval || cluster_settings.lock() == Lock::Locked {
         return Ok(());
     }
-    let now = node.now();
+    let now = node.time().now();
     let is_given = |it: &Approval| {
         (&*it.by, &*it.verb, &*it.on) == (by, "remove-hub", name)
             && !it.approved_by.is_empty()
@@ -76,7 +76,7 @@ async fn request_approval(node: &Arc<Node>, name: &str, by: &str) -> Result<(), 
         return Ok(());
     }
     // The rejected attempt files the approval request. It would consume an existing approval.
-    node.remove_hub(name, by).await
+    node.hub_admin().remove(name, by).await
 }
 
 /// The status for a recreation that failed after the old hub was `gone`. The failed step reports that nothing was
@@ -98,7 +98,7 @@ pub(super) async fn delete(
 ) -> Result<proto::DeleteTaskHubResponse, Status> {
     let name = call.hub_name();
     call.authorize(Resource::Hub(name))?;
-    match call.shared.node.upload_and_delete_hub(name, false, call.principal.name()).await {
+    match call.shared.node.last_uploads().upload_and_delete_hub(name, false, call.principal.name()).await {
         Ok(_) | Err(HubError::NotFound(_) | HubError::Deleted(_)) => Ok(proto::DeleteTaskHubResponse {}),
         Err(error) => Err(status::hub(&error)),
     }

@@ -44,38 +44,14 @@ pub(super) async fn start(
     call: Call,
     mut request: proto::CreateInstanceRequest,
 ) -> Result<proto::CreateInstanceResponse, Failure> {
-    let instance = match request.instance_id.as_str() {
-        "" => call.instance(&call.new_instance_id()?)?,
-        given => call.instance(check::root_id(given)?.as_str())?,
-    };
-    let execution = match request.execution_id {
-        Some(given) if !given.is_empty() => check::name("an execution id", given)?,
-        Some(_) | None => call.fresh_id(),
-    };
     let left = request.orchestration_id_reuse_policy.take_if(|policy| policy.action == LEAVE);
     let has_policy = left.is_some() || request.orchestration_id_reuse_policy.is_some();
-    let mut start = StartOrchestration {
-        instance: instance.as_str().to_owned(),
-        request: call.request_id(&instance)?,
-        execution,
-        name: check::name("the name of an orchestration", request.name)?,
-        version: check::version(request.version)?,
-        input: check::value("the input", request.input)?,
-        tags: check::tags(request.tags)?,
-        scheduled_start: check::scheduled_start(request.scheduled_start_timestamp),
-        reuse: match request.orchestration_id_reuse_policy {
-            // This encodes like the newer policy, which would replace instances with the listed statuses.
-            Some(policy) if policy.action == REFUSE && call.is_go() => None,
-            Some(policy) => Some(reuse_policy(policy)?),
-            None => None,
-        },
-        trace: request.parent_trace_context.and_then(convert::trace),
-    };
+    let (instance, mut start) = start_command(&call, request)?;
     let hub = call.hub().await?;
     if !has_policy {
-        start.reuse = default_reuse_policy(call.shared.node.id_reuse_policy(&hub));
+        start.reuse = default_reuse_policy(hub.id_reuse_policy(call.shared.node.config()));
     }
-    let reply = hub.submit(&instance, Command::StartOrchestration(start)).await;
+    let reply = hub.submit(&instance, call.principal.sign(Command::StartOrchestration(start))).await;
     match reply.map_err(|error| status::unavailable(&error))? {
         // Starts are deduplicated by execution id, and the caller has also used this one for another instance.
         Reply::Started { instance: other, .. } if other != instance => {
@@ -90,6 +66,40 @@ pub(super) async fn start(
         Reply::Refused(refusal) => Err(status::refusal(refusal, instance.as_str())),
         other @ Reply::Purged { .. } => Err(status::unexpected(&other)),
     }
+}
+
+/// Validates a start.
+pub(super) fn start_command(
+    call: &Call,
+    request: proto::CreateInstanceRequest,
+) -> Result<(InstanceId, StartOrchestration), Failure> {
+    let instance = match request.instance_id.as_str() {
+        "" => call.instance(&call.new_instance_id()?)?,
+        given => call.instance(check::root_id(given)?.as_str())?,
+    };
+    let execution = match request.execution_id {
+        Some(given) if !given.is_empty() => check::name("an execution id", given)?,
+        Some(_) | None => call.fresh_id(),
+    };
+    let start = StartOrchestration {
+        instance: instance.as_str().to_owned(),
+        request: call.request_id(&instance)?,
+        execution,
+        name: check::name("the name of an orchestration", request.name)?,
+        version: check::version(request.version)?,
+        input: check::value("the input", request.input)?,
+        tags: check::tags(request.tags)?,
+        scheduled_start: check::scheduled_start(request.scheduled_start_timestamp),
+        reuse: match request.orchestration_id_reuse_policy {
+            // This encodes like the newer policy, which would replace instances with the listed statuses.
+            Some(policy) if policy.action == REFUSE && call.may_be_early_go() => None,
+            Some(policy) => Some(reuse_policy(policy)?),
+            None => None,
+        },
+        trace: request.parent_trace_context.and_then(convert::trace),
+        caller: String::new(),
+    };
+    Ok((instance, start))
 }
 
 /// Whether the caller's policy accepts the existing instance.
@@ -194,7 +204,7 @@ async fn wait(
             Err(Unavailable::NotLeading | Unavailable::Unknown) => true,
             Err(error) => return Err(status::unavailable(&error)),
         };
-        call.shared.node.check_open(&hub).await.map_err(|error| status::hub(&error))?;
+        call.shared.node.hubs().check_open(&hub).await.map_err(|error| status::hub(&error))?;
         tokio::select! {
             biased;
             status = call.until_over() => return Err(status),
@@ -217,6 +227,8 @@ pub(super) async fn raise_event(
         request: call.request_id(&instance)?,
         name: check::name("the name of an event", request.name)?,
         input: check::value("the event's data", request.input)?,
+        or_start: None,
+        caller: String::new(),
     });
     change(&call, &instance, command).await?;
     Ok(proto::RaiseEventResponse {})
@@ -233,6 +245,7 @@ pub(super) async fn terminate(
         request: call.request_id(&instance)?,
         output: check::value("the output", request.output)?,
         recursive: request.recursive,
+        caller: String::new(),
     });
     match call.submit(&instance, command).await? {
         Reply::Done | Reply::Unchanged | Reply::Refused(Refusal::InstanceNotFound) => {
@@ -252,6 +265,7 @@ pub(super) async fn suspend(
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
         reason: check::short_reason(request.reason)?,
+        caller: String::new(),
     });
     change(&call, &instance, command).await?;
     Ok(proto::SuspendResponse {})
@@ -274,6 +288,7 @@ pub(super) async fn resume(
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
         reason: check::note("the reason", request.reason)?.map(crate::as_reason),
+        caller: String::new(),
     });
     change(&call, &instance, command).await?;
     Ok(proto::ResumeResponse {})
@@ -313,7 +328,13 @@ async fn terminate_now(call: &Call, id: &str, reason: Option<String>) -> Result<
     let found = hub.instance(instance, false).await.map_err(|error| status::unavailable(&error))?;
     let Some(view) = found.filter(|view| !view.status.is_terminal()) else { return Ok(false) };
     let id = instance.as_str().to_owned();
-    let terminate = Terminate { instance: id.clone(), request: None, output: reason, recursive: false };
+    let terminate = Terminate {
+        instance: id.clone(),
+        request: None,
+        output: reason,
+        recursive: false,
+        caller: String::new(),
+    };
     if let Reply::Refused(_) = call.submit(instance, Command::Terminate(terminate)).await? {
         return Ok(false);
     }

@@ -16,8 +16,8 @@ use engine::time::Timestamp;
 use futures_util::TryFutureExt as _;
 use node::Hub;
 use node::catalog::access::audit_event;
+use node::hub::queue_request::QueueRequest;
 use node::lists::{self, Detail, Place};
-use node::queued::QueueRequest;
 use outlast_proto::durable_task as proto;
 use partition::messages::Unavailable;
 use partition::query;
@@ -55,7 +55,7 @@ pub(super) async fn query(
 ) -> Result<proto::QueryInstancesResponse, Status> {
     let query = request.query.unwrap_or_default();
     let hub = call.hub().await?;
-    let from = cursor::read(query.continuation_token.as_deref(), InstanceId::parse)?;
+    let from = cursor::read(hub.transferred_as(), query.continuation_token.as_deref(), InstanceId::parse)?;
     let elsewhere = !query.task_hub_names.is_empty()
         && !query.task_hub_names.iter().any(|name| name.eq_ignore_ascii_case(hub.name()));
     let Some(statuses) = convert::statuses(&query.runtime_status).filter(|_| !elsewhere) else {
@@ -71,7 +71,7 @@ pub(super) async fn query(
     let page = instances(&hub, filter, detail, from, page_size(query.max_instance_count)).await?;
     Ok(proto::QueryInstancesResponse {
         orchestration_state: page.items.into_iter().map(|(_, view)| convert::state(view)).collect(),
-        continuation_token: page.next.map(cursor::write),
+        continuation_token: page.next.map(|it| cursor::write(hub.transferred_as(), it)),
     })
 }
 
@@ -325,7 +325,8 @@ async fn reached(
         ..Search::by_status(|status, _| filter.statuses.contains(&status))
     };
     let ids = bulk::each(matches, |(_, view): (PartitionId, InstanceView)| async move {
-        Ok::<_, Unavailable>(hub.is_reached_by_purge(&view, search).await?.then(|| view.instance.to_string()))
+        let is_reached = hub.is_reached_by_purge(&view, (false, &|it| search.matches(it))).await?;
+        Ok::<_, Unavailable>(is_reached.then(|| view.instance.to_string()))
     });
     Ok(ids.await.map_err(|error| status::unavailable(&error))?.into_iter().flatten().collect())
 }

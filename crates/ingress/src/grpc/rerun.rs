@@ -28,6 +28,7 @@ pub(super) async fn restart(
             request: call.request_id(&instance)?,
             execution: call.fresh_id(),
             recursive: false,
+            caller: String::new(),
         });
         (instance, command)
     };

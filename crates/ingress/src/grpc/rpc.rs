@@ -1,4 +1,4 @@
-//! The methods of `TaskHubSidecarService` and `AppLease`, and the permission that each requires.
+//! The methods of the gRPC services, and the permission that each requires.
 //!
 //! Only methods in this table are served. A test compares it with the protobuf file.
 
@@ -84,6 +84,11 @@ calls! {
         MakePrimary Work,
         WatchLease Work,
         GetBacklog Work,
+        ClaimSite Work,
+    }
+    "outlast.v1.Requests" {
+        CallEntity Write,
+        RaiseOrStart Write,
     }
 }
 

@@ -174,7 +174,7 @@ async fn listen(
 async fn keep_reporting(shared: &Shared, reporter: &HealthReporter) {
     let (mut reported, mut unserved) = (None, 0);
     loop {
-        let serves = shared.node.serves();
+        let serves = shared.node.node_lease().serves();
         if reported.replace(serves) != Some(serves) {
             report(reporter, if serves { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
         }

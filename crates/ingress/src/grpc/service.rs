@@ -31,7 +31,8 @@ use super::serve::Shared;
 use super::unary::{self, AnswerBody};
 use super::workers::{answers, batch, batched, dapr, standby, token_recovery};
 use super::{
-    app_lease, deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status,
+    app_lease, deadline, entities, history, hubs, instances, query, queued, requests, rerun, site_claim,
+    stale_reads, status,
 };
 use crate::auth::ClientConnection;
 use crate::unread::Unread;
@@ -216,6 +217,9 @@ fn route(caller: Caller) -> Answer {
         Rpc::MakePrimary => caller.unary(app_lease::make_primary),
         Rpc::WatchLease => caller.streaming(|call, request| app_lease::watch(call, request).map_ok(body)),
         Rpc::GetBacklog => caller.unary(app_lease::backlog),
+        Rpc::ClaimSite => caller.unary(site_claim::claim),
+        Rpc::CallEntity => caller.unary(requests::call_entity),
+        Rpc::RaiseOrStart => caller.unary(requests::raise_or_start),
     }
 }
 
@@ -339,7 +343,7 @@ impl Caller {
 }
 
 /// A response body that streams encoded messages.
-fn body(messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
+pub(super) fn body(messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
     Body::new(EncodeBody::new_server(Copy, messages, None, SingleMessageCompressionOverride::default(), None))
 }
 

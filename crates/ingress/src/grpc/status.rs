@@ -101,7 +101,9 @@ pub(super) fn hub(error: &HubError) -> Status {
         | HubError::Unplaceable(..)
         | HubError::Descriptors(..)
         | HubError::VolatileMemory(..) => (&codes::HUB_NOT_PLACEABLE, Code::FailedPrecondition),
-        HubError::Barred(refusal) => (barred(*refusal), Code::FailedPrecondition),
+        HubError::Barred(refusal) | HubError::AfterBackup(_, refusal) => {
+            (barred(*refusal), Code::FailedPrecondition)
+        }
         HubError::Unavailable(error) => return unavailable(error),
         HubError::Open(..) if error.is_out_of_space() => return unavailable(&Unavailable::DiskFull),
         HubError::Open(..) => (&codes::UNAVAILABLE, Code::Unavailable),

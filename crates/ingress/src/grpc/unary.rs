@@ -51,7 +51,7 @@ pub(super) async fn read<In: Message + Default>(
     message.map_err(|status| Box::new(Refused { status, begun: gathered.into_bytes(), rest: body }))
 }
 
-fn decode<In: Message + Default>(message: &[u8], rpc: Rpc) -> Result<In, Status> {
+pub(super) fn decode<In: Message + Default>(message: &[u8], rpc: Rpc) -> Result<In, Status> {
     let translated = dapr::translate(message, rpc)?;
     let message = translated.as_deref().unwrap_or(message);
     message_limit::check_call(message, rpc)?;

@@ -5,6 +5,8 @@ use std::cell::Cell;
 use engine::catalog::{self, AdminOp, Audited, RecordAuditEvent, Refusal};
 use runtime::observe::codes::{self, Code};
 
+/// The actor recorded for automatic changes.
+pub const BY: &str = "outlast";
 /// Character limit of an audit event field, at up to four bytes each.
 pub const TEXT_CHARS_MAX: usize = 1_000;
 
@@ -46,6 +48,8 @@ pub fn barred(refusal: Refusal) -> &'static Code {
     match refusal {
         Refusal::NodesOlder => &codes::NODES_OLDER,
         Refusal::Linked => &codes::LINK_REFUSED,
+        Refusal::BackupMissing => &codes::BACKUP_MISSING,
+        Refusal::BackupRequired => &codes::BACKUP_REQUIRED,
         Refusal::Locked => &codes::CLUSTER_LOCKED,
         Refusal::NeedsApproval => &codes::APPROVAL_MISSING,
         Refusal::ApprovedBySelf => &codes::APPROVAL_IMPOSSIBLE,

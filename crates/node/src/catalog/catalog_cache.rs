@@ -17,8 +17,9 @@ use platform::{Disk, Mode};
 use prost::Message as _;
 use runtime::observe::codes;
 
-use crate::Node;
+use crate::catalog::CatalogClient;
 use crate::catalog::layout::Layout;
+use crate::system::files::replace;
 
 /// The layout cache, relative to the data directory.
 pub const LAYOUT_FILE: &str = "cluster/catalog";
@@ -111,36 +112,20 @@ impl CacheFile {
 }
 
 /// Reads the layout cache of a node that has not started. `None` if it is missing or unreadable.
-pub(crate) fn cached_layout(disk: &dyn Disk, data_dir: &Path) -> Option<Layout> {
+pub fn cached_layout(disk: &dyn Disk, data_dir: &Path) -> Option<Layout> {
     CacheFile::read(disk, &data_dir.join(LAYOUT_FILE)).ok()??.layout()
-}
-
-/// Replaces a file atomically and durably. Only its owner can read it, because the layout contains the keys that sign
-/// work items.
-pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let dir = path.parent().unwrap_or(path);
-    let new = path.with_extension("new");
-    disk.create_dir_all(dir)?;
-    if disk.exists(&new)? {
-        disk.remove(&new)?;
-    }
-    let file = disk.open(&new, Mode::CreatePrivate)?;
-    file.write_at(bytes, 0)?;
-    file.sync_all()?;
-    disk.rename(&new, path)?;
-    disk.sync_dir(dir)
 }
 
 /// Tracks a cache file's contents by hash, to skip redundant writes.
 #[derive(Debug, Default)]
-pub struct OnDisk {
+pub struct CacheFileState {
     /// `None` until this process has written the file.
     written: Option<Vec<u8>>,
     /// Contents that could not be written. Every round retries them, but the failure is logged once.
     failed: Option<Vec<u8>>,
 }
 
-impl OnDisk {
+impl CacheFileState {
     /// Whether the last write succeeded.
     pub(crate) fn is_current(&self) -> bool {
         self.written.is_some()
@@ -162,24 +147,25 @@ impl OnDisk {
     }
 }
 
-impl Node {
+impl CatalogClient {
     fn cache_path(&self) -> PathBuf {
-        self.config.node.data_dir.join(LAYOUT_FILE)
+        self.data_dir.join(LAYOUT_FILE)
     }
 
     /// Writes the layout to disk if it has changed.
     pub(crate) fn cache_layout(&self, layout: &Layout) {
-        let mut on_disk = self.peer_handler.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
-        on_disk.keep(&*self.platform.disk, &self.cache_path(), CacheFile::of(layout));
+        let mut on_disk = self.layout_file.lock().unwrap_or_else(PoisonError::into_inner);
+        on_disk.keep(&*self.disk, &self.cache_path(), CacheFile::of(layout));
     }
 
     fn read_cached(&self) -> std::io::Result<Option<Layout>> {
-        Ok(CacheFile::read(&*self.platform.disk, &self.cache_path())?.and_then(CacheFile::layout))
+        Ok(CacheFile::read(&*self.disk, &self.cache_path())?.and_then(CacheFile::layout))
     }
 
-    /// The cached layout, if there is one and the catalog has not responded since this node started.
+    /// The cached layout, if there is one, for a node that the catalog has not answered yet. A node that has
+    /// not recorded the minimum cluster version must wait for the catalog.
     pub(crate) fn fallback_layout(&self) -> Option<Arc<Layout>> {
-        if self.is_ready() {
+        if self.gateway.cluster_version().get() < engine::cluster_version::CLUSTER_VERSION_MIN {
             return None;
         }
         let read = tokio::task::block_in_place(|| self.read_cached());
@@ -196,18 +182,17 @@ impl Node {
     }
 
     /// Caches the hosted services. A single-node deployment needs no cache.
-    pub fn cache_services(&self, on_disk: &mut OnDisk, services: &[Service]) {
-        if self.is_one_of_several() {
-            let file =
-                CacheFile::of_answers([QueryResult::Services(services.to_vec())], self.platform.clock.wall());
-            on_disk.keep(&*self.platform.disk, &self.config.node.data_dir.join(SERVICES_FILE), file);
+    pub fn cache_services(&self, on_disk: &mut CacheFileState, services: &[Service]) {
+        if self.gateway.is_clustered() {
+            let file = CacheFile::of_answers([QueryResult::Services(services.to_vec())], self.clock.wall());
+            on_disk.keep(&*self.disk, &self.data_dir.join(SERVICES_FILE), file);
         }
     }
 
     /// Empty if the cache is missing or corrupt.
     pub fn cached_services(&self) -> Vec<Service> {
-        let path = self.config.node.data_dir.join(SERVICES_FILE);
-        let file = tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &path));
+        let path = self.data_dir.join(SERVICES_FILE);
+        let file = tokio::task::block_in_place(|| CacheFile::read(&*self.disk, &path));
         match file.ok().flatten().and_then(|mut file| file.answers.pop()).map(calls::read_answer) {
             Some(Ok(Ok(QueryResult::Services(services)))) => services,
             _ => Vec::new(),
@@ -215,17 +200,15 @@ impl Node {
     }
 
     fn credentials_path(&self) -> PathBuf {
-        self.config.node.data_dir.join(CREDENTIALS_FILE)
+        self.data_dir.join(CREDENTIALS_FILE)
     }
 
     /// Caches the credentials, which contain only hashes of secrets. A single-node deployment needs no cache.
-    pub(crate) fn cache_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
-        if self.is_one_of_several() {
-            let now = CacheFile::of_answers(
-                [QueryResult::Credentials(credentials.to_vec())],
-                self.platform.clock.wall(),
-            );
-            let (disk, path) = (&*self.platform.disk, self.credentials_path());
+    pub(crate) fn cache_credentials(&self, on_disk: &mut CacheFileState, credentials: &[CredentialView]) {
+        if self.gateway.is_clustered() {
+            let now =
+                CacheFile::of_answers([QueryResult::Credentials(credentials.to_vec())], self.clock.wall());
+            let (disk, path) = (&*self.disk, self.credentials_path());
             on_disk.keep(disk, &path, now);
             if on_disk.written.is_none() {
                 // No cache is safer than one with a revoked credential. The disk failure is already logged.
@@ -238,9 +221,8 @@ impl Node {
 
     /// Waits until the node falls back to its cached layout, then returns the cached credentials.
     pub(crate) async fn cached_credentials(&self) -> Option<Vec<CredentialView>> {
-        self.catalog.watch().wait_for(|layout| layout.is_kept).await;
-        let kept =
-            tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
+        self.watch().wait_for(|layout| layout.is_kept).await;
+        let kept = tokio::task::block_in_place(|| CacheFile::read(&*self.disk, &self.credentials_path()));
         Some(kept.ok()??.credentials()?.1)
     }
 }
@@ -254,7 +236,7 @@ mod tests {
     #[test]
     fn failed_cache_write_is_retried_after_the_next_catalog_read() {
         let (disk, path, layout) = (SimDisk::new(1), Path::new("/data/cluster/catalog"), Layout::default());
-        let mut on_disk = OnDisk::default();
+        let mut on_disk = CacheFileState::default();
         disk.fail_writes(1);
         on_disk.keep(&disk, path, CacheFile::of(&layout));
         assert!(!disk.exists(path).expect("a working disk"));

@@ -1,6 +1,6 @@
 //! Sends commands to the catalog.
 
-use engine::catalog::{self, RecordAuditEvent};
+use engine::catalog::{self, RecordAuditEvent, RegisterNode};
 use futures_util::future::BoxFuture;
 use partition::messages::{Request, Unavailable};
 use runtime::transport::frame::{CatalogMoved, Kind};
@@ -9,13 +9,14 @@ use runtime::transport::links::Lane;
 use super::CatalogClient;
 use super::watch::WakeOnDrop;
 use crate::HubError;
-use crate::catalog::access::{REFUSAL_AUDITED, audited};
-use crate::leases::steps::BY;
+use crate::catalog::access::{BY, REFUSAL_AUDITED, audited};
 
 impl CatalogClient {
     /// Proposes a catalog command. All catalog commands go through here.
     pub fn propose(&self, command: catalog::Command) -> BoxFuture<'_, Result<catalog::Reply, Unavailable>> {
         Box::pin(async move {
+            // A request id needs a cluster version of its own.
+            let command = self.numbered(command);
             // Keep it out of the log: an older node would ignore unknown fields and apply the rest.
             if !self.has_cluster_version(command.policy().since).await? {
                 return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
@@ -28,7 +29,7 @@ impl CatalogClient {
             }
             let _wake = WakeOnDrop(&self.published);
             let is_audited = matches!(command, catalog::Command::Audited(_) | catalog::Command::ApplyPlan(_));
-            let request = Request::Catalog(self.numbered(command));
+            let request = Request::Catalog(command);
             let outcome = self.member.route.submit(&self.admission, request, None).await;
             let reply = outcome.inspect_err(|_| self.hub_sync_needed.notify_one())?.into_catalog()?;
             if is_audited && matches!(reply, catalog::Reply::Refused(_)) {
@@ -40,8 +41,7 @@ impl CatalogClient {
 
     /// Assigns a request id to a caller's command, so that it can be retried on the next leader.
     fn numbered(&self, mut command: catalog::Command) -> catalog::Command {
-        let is_known = self.gateway.agreed().cluster_version() >= catalog::REQUESTS_SINCE;
-        let request = self.gateway.numbering().next().filter(|_| is_known);
+        let request = self.gateway.numbering().next();
         // Automatic lease decisions are not retried on the next leader: the old one may have been isolated.
         let is_asked_for = |audited: &catalog::Audited| {
             audited.by != BY || matches!(audited.command, Some(catalog::Command::CreateHub(_)))
@@ -129,6 +129,9 @@ impl CatalogClient {
                 | catalog::Refusal::SiteUnknown
                 | catalog::Refusal::SiteDrained
                 | catalog::Refusal::ReturnNotProposed => HubError::NotPlaced(name, refusal),
+                catalog::Refusal::BackupMissing | catalog::Refusal::BackupRequired => {
+                    HubError::AfterBackup(name, refusal)
+                }
                 catalog::Refusal::NodesOlder
                 | catalog::Refusal::Locked
                 | catalog::Refusal::PlanOutdated
@@ -141,11 +144,30 @@ impl CatalogClient {
 
     /// Notifies all nodes, including this one, to reread the catalog after a change made through this node.
     pub fn announce_change(&self) {
-        self.peer_handler.catalog_moved();
-        for node in self.peer_handler.connected() {
+        self.wakeups.catalog_moved();
+        for node in self.detector.connected() {
             // Nodes that miss this poll shortly afterwards.
             let moved = Kind::CatalogMoved(CatalogMoved::default());
             let _sent = self.gateway.links().send(node, Lane::Urgent, moved);
         }
+    }
+
+    /// Adds a node to the catalog, or updates its description.
+    pub async fn register(
+        &self,
+        node: RegisterNode,
+    ) -> Result<Result<catalog::NodeView, catalog::Refusal>, Unavailable> {
+        match self.propose(catalog::Command::RegisterNode(node)).await? {
+            catalog::Reply::Node(node) => Ok(Ok(node)),
+            catalog::Reply::Refused(why) => Ok(Err(why)),
+            _ => Err(Unavailable::unexpected_reply()),
+        }
+    }
+
+    /// Proposes a lease change, and notifies the catalog leader immediately.
+    pub async fn change_lease(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
+        let reply = self.propose(command).await?;
+        self.announce_change();
+        Ok(reply)
     }
 }

@@ -20,8 +20,9 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::sync::{Mutex, watch};
 use webpki::EndEntityCert;
 
-use crate::Node;
-use crate::cluster::OnDisk;
+use crate::catalog::CatalogClient;
+use crate::catalog::catalog_cache::CacheFileState;
+use crate::time::TrustedTime;
 
 /// Makes tokens recognisable to people and secret scanners.
 pub const TOKEN_PREFIX: &str = "olt_";
@@ -75,6 +76,13 @@ pub fn token_hash(token: &str) -> [u8; 32] {
     *blake3::hash(token.as_bytes()).as_bytes()
 }
 
+/// Where [`Access`] reads the credentials, and the time by which they expire.
+#[derive(Debug)]
+pub struct CredentialSource {
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) catalog: Arc<CatalogClient>,
+}
+
 /// The credential cache against which callers are authenticated.
 #[derive(Debug, Default)]
 pub struct Access {
@@ -83,7 +91,7 @@ pub struct Access {
     local: watch::Sender<Vec<Arc<CredentialView>>>,
     /// Serialises refreshes, so that an older result never overwrites a newer one in memory or on
     /// disk.
-    asks: Mutex<OnDisk>,
+    asks: Mutex<CacheFileState>,
     /// Counts cache misses, each of which may be a new credential.
     cache_misses: watch::Sender<u64>,
     /// How many of those misses a later refresh has covered.
@@ -147,10 +155,10 @@ impl Access {
     }
 
     /// Refreshes the cache from the catalog.
-    pub async fn submit(&self, node: &Node) -> Result<(), Unavailable> {
-        self.clock.get_or_init(|| node.time().clock_within(Duration::MAX));
-        self.learn_from(node.catalog().unless_older(node.catalog().credentials()), |on_disk, now| {
-            node.cache_credentials(on_disk, now)
+    pub async fn submit(&self, source: &CredentialSource) -> Result<(), Unavailable> {
+        self.clock.get_or_init(|| source.time.clock_within(Duration::MAX));
+        self.learn_from(source.catalog.unless_older(source.catalog.credentials()), |on_disk, now| {
+            source.catalog.cache_credentials(on_disk, now)
         })
         .await
     }
@@ -158,7 +166,7 @@ impl Access {
     async fn learn_from(
         &self,
         pending: impl Future<Output = Result<Vec<CredentialView>, Unavailable>>,
-        keep: impl FnOnce(&mut OnDisk, &[CredentialView]),
+        keep: impl FnOnce(&mut CacheFileState, &[CredentialView]),
     ) -> Result<(), Unavailable> {
         let mut on_disk = self.asks.lock().await;
         let credentials = pending.await?;
@@ -170,14 +178,14 @@ impl Access {
     /// Changes credentials, with immediate effect on this node and shortly after on the others.
     pub async fn change(
         &self,
-        node: &Node,
+        source: &CredentialSource,
         command: catalog::Command,
     ) -> Result<catalog::Reply, Unavailable> {
-        let reply = node.catalog().propose(command).await?;
+        let reply = source.catalog.propose(command).await?;
         if reply == catalog::Reply::Noted {
-            node.catalog().announce_change();
+            source.catalog.announce_change();
             // The change is committed regardless, and `follow` retries the refresh.
-            let _not_yet_here = self.submit(node).await;
+            let _not_yet_here = self.submit(source).await;
         }
         Ok(reply)
     }
@@ -199,22 +207,22 @@ impl Access {
     }
 
     /// Starts keeping the credentials current.
-    pub fn spawn(self: &Arc<Self>, node: &Arc<Node>, tasks: &Supervisor, start: Refresh) {
-        let context = (Arc::clone(self), Arc::clone(node));
-        tasks.spawn("credentials", &context, move |(access, node), task| async move {
+    pub fn spawn(self: &Arc<Self>, source: &Arc<CredentialSource>, tasks: &Supervisor, start: Refresh) {
+        let context = (Arc::clone(self), Arc::clone(source));
+        tasks.spawn("credentials", &context, move |(access, source), task| async move {
             if start == Refresh::OnFirstUse {
                 drop(access.cache_misses.subscribe().wait_for(|misses| *misses > 0).await);
             }
-            access.follow(&node, &task).await
+            access.follow(&source, &task).await
         });
     }
 
-    async fn follow(&self, node: &Node, task: &Task) {
-        let (mut moved, mut invalidations) = (node.catalog.watch(), self.cache_misses.subscribe());
+    async fn follow(&self, source: &CredentialSource, task: &Task) {
+        let (mut moved, mut invalidations) = (source.catalog.watch(), self.cache_misses.subscribe());
         let following = async {
             loop {
                 let before = *invalidations.borrow_and_update();
-                node.catalog.report_attempt(task, &self.submit(node).await);
+                source.catalog.report_attempt(task, &self.submit(source).await);
                 self.settled.send_replace(before);
                 let invalidated = async {
                     tokio::time::sleep(MISS_REFRESH_DELAY).await;
@@ -229,7 +237,7 @@ impl Access {
             }
         };
         let load_cached = async {
-            if let Some(kept) = node.cached_credentials().await {
+            if let Some(kept) = source.catalog.cached_credentials().await {
                 // A refresh may have completed meanwhile.
                 self.known.send_modify(|known| {
                     known.get_or_insert_with(|| Arc::new(Credentials::of(kept)));

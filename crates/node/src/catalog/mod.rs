@@ -8,40 +8,45 @@ mod commands;
 pub mod credentials;
 pub mod layout;
 mod reads;
-pub(crate) mod services;
 mod watch;
 
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use engine::catalog::CATALOG;
 use engine::id::PartitionId;
 use partition::mailbox::Admission;
 use peers::gateway::Gateway;
-use platform::Disk;
+use platform::{Clock, Disk};
 use runtime::observe::metrics::Metrics;
 use runtime::tasks::Task;
 use tokio::sync::Notify;
 
+use self::catalog_cache::CacheFileState;
 pub use self::watch::CatalogWatch;
 use self::watch::Published;
-use crate::ADMITTED_MAX;
-use crate::cluster::PeerHandler;
-use crate::hub::uploads::UploadBudget;
-use crate::replicas::member::Member;
+use crate::Platform;
+use crate::group::uploads::UploadBudget;
+use crate::group::{ADMITTED_MAX, GroupHandle};
+use crate::liveness::FailureDetector;
+use crate::wakeups::Wakeups;
 
 /// Reads, changes and watches the catalog.
 #[derive(Debug)]
 pub struct CatalogClient {
-    pub(crate) member: Member,
+    pub(crate) member: GroupHandle,
     pub(crate) admission: Admission,
     gateway: Arc<Gateway>,
-    peer_handler: Arc<PeerHandler>,
+    detector: Arc<FailureDetector>,
+    wakeups: Arc<Wakeups>,
+    clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     /// With `data_dir`, locates the layout cache.
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
+    /// The state of the layout cache.
+    pub(crate) layout_file: Mutex<CacheFileState>,
     published: Published,
     /// Notified when the open hubs may differ from the catalog's, for example after an unknown outcome.
     pub(crate) hub_sync_needed: Notify,
@@ -50,19 +55,22 @@ pub struct CatalogClient {
 impl CatalogClient {
     pub(crate) fn new(
         gateway: &Arc<Gateway>,
-        peer_handler: &Arc<PeerHandler>,
+        (detector, wakeups): (&Arc<FailureDetector>, &Arc<Wakeups>),
         metrics: &Arc<Metrics>,
-        disk: &Arc<dyn Disk>,
+        platform: &Platform,
         data_dir: PathBuf,
     ) -> Self {
         Self {
-            member: Member::new(gateway.route((CATALOG, PartitionId(0))), UploadBudget::default()),
+            member: GroupHandle::new(gateway.route((CATALOG, PartitionId(0))), UploadBudget::default()),
             admission: Admission::new(ADMITTED_MAX),
             gateway: Arc::clone(gateway),
-            peer_handler: Arc::clone(peer_handler),
+            detector: Arc::clone(detector),
+            wakeups: Arc::clone(wakeups),
             metrics: Arc::clone(metrics),
-            disk: Arc::clone(disk),
+            clock: Arc::clone(&platform.clock),
+            disk: Arc::clone(&platform.disk),
             data_dir,
+            layout_file: Mutex::default(),
             published: Published::default(),
             hub_sync_needed: Notify::new(),
         }

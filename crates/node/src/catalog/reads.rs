@@ -2,28 +2,37 @@
 
 use control::Layout;
 use control::rollback::{self, Verdict};
-use engine::catalog::backup::{BACKUP_SINCE, Backups};
-use engine::catalog::drills::{DRILLS_SINCE, Drills};
-use engine::catalog::health::Report;
-use engine::catalog::recovery::{RECOVERY_SINCE, RecoveryJob};
-use engine::catalog::services::{SERVICES_SINCE, Service};
-use engine::catalog::upgrade::{UPGRADES_SINCE, Upgrade};
+use engine::catalog::backup::Backups;
+use engine::catalog::drills::Drills;
+use engine::catalog::health::{Kind, Report, ReportKey, SOURCE_OWN};
+use engine::catalog::recovery::RecoveryJob;
+use engine::catalog::services::Service;
+use engine::catalog::upgrade::Upgrade;
 use engine::catalog::{
-    Approval, AuditPage, CATALOG, ClusterSettings, CredentialView, HubView, Lease, LeaseChange, PlacementView,
+    Approval, AuditPage, CATALOG, ClusterSettings, Command, CredentialView, HubView, Lease, LeaseChange,
+    PlacementView, RaiseClusterVersion, Reply,
 };
-use engine::id::{HubId, PartitionId};
+use engine::cluster_version::{CLUSTER_VERSION, CLUSTER_VERSION_OLDEST};
+use engine::id::{HubId, NodeId, PartitionId};
+use engine::time::Timestamp;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use partition::messages::{Query, QueryResult, Unavailable};
 use partition::query::{self, TypedQuery};
 use partition::replica::stale_reads::StaleReads;
+use runtime::observe::codes;
 
 use super::CatalogClient;
 
-/// The first cluster version with two-person approval.
-const APPROVALS_SINCE: u32 = 2;
-/// The first cluster version whose catalog stores health reports.
-const REPORTS_SINCE: u32 = 3;
+/// The part of a result that grows with the number of hubs.
+fn per_hub_rows(result: &QueryResult) -> usize {
+    match result {
+        QueryResult::Hubs(hubs) => hubs.len(),
+        QueryResult::Leases(leases) => leases.len(),
+        QueryResult::Placements(placements) => placements.len(),
+        _ => 0,
+    }
+}
 
 impl CatalogClient {
     pub(crate) fn query<Q: TypedQuery>(
@@ -39,7 +48,9 @@ impl CatalogClient {
                 let replica = (PartitionId(0), || self.member.local());
                 return Box::pin(scope.submit(replica, &self.admission, query)).await;
             }
-            self.member.route.submit(&self.admission, query, None).await
+            let result = self.member.route.submit(&self.admission, query, None).await?;
+            self.metrics.partitions.catalog_rows.inc_by(per_hub_rows(&result) as u64);
+            Ok(result)
         })
     }
 
@@ -48,11 +59,19 @@ impl CatalogClient {
         Box::pin(self.query(query::Hubs))
     }
 
-    /// The catalog's applied index and state digest. `None` if its leader is too old to report them.
-    pub(crate) fn position(&self) -> BoxFuture<'_, Result<Option<(u64, u64)>, Unavailable>> {
+    /// The hub of this name, deleted or not.
+    pub fn hub<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<HubView>, Unavailable>> {
+        Box::pin(async move {
+            let hubs = self.query(query::Hub { name: name.to_owned() }).await?;
+            Ok(hubs.into_iter().find(|hub| hub.name == name))
+        })
+    }
+
+    /// The catalog's applied index and state digest.
+    pub(crate) fn position(&self) -> BoxFuture<'_, Result<(u64, u64), Unavailable>> {
         Box::pin(async move {
             let meta = self.query(query::Meta).await?;
-            Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest)))
+            Ok((meta.applied.index, meta.digest))
         })
     }
 
@@ -61,15 +80,27 @@ impl CatalogClient {
         Box::pin(async move { Ok(self.query(query::Nodes).await?.0) })
     }
 
-    /// Whether the cluster version has reached `edition`. Asks the catalog unless this node knows that already.
+    /// Whether the cluster version has reached `cluster_version`. Asks the catalog unless this node knows that already.
     pub fn has_cluster_version(&self, cluster_version: u32) -> BoxFuture<'_, Result<bool, Unavailable>> {
         Box::pin(async move {
-            let agreed = self.gateway.agreed();
-            if cluster_version > agreed.cluster_version() {
-                agreed.raise_to(self.cluster_settings().await?.cluster_version());
+            let known = self.gateway.cluster_version();
+            if cluster_version > known.get() {
+                known.raise_to(self.read_cluster_version().await?);
             }
-            Ok(cluster_version <= agreed.cluster_version())
+            Ok(cluster_version <= known.get())
         })
+    }
+
+    /// Raises the version of a new cluster first, so that a request which precedes the reconciler is not refused.
+    async fn read_cluster_version(&self) -> Result<u32, Unavailable> {
+        let current = self.cluster_settings().await?.cluster_version();
+        if current != CLUSTER_VERSION_OLDEST {
+            return Ok(current);
+        }
+        // The catalog refuses this if it has any other node.
+        let raise = RaiseClusterVersion { to: CLUSTER_VERSION, nodes: vec![self.gateway.me().0] };
+        let is_raised = self.propose(Command::RaiseClusterVersion(raise)).await? == Reply::Noted;
+        Ok(if is_raised { CLUSTER_VERSION } else { current })
     }
 
     /// The desired replicas of a hub's partitions. Hub 0 is the catalog.
@@ -106,12 +137,7 @@ impl CatalogClient {
 
     /// Requests for two-person approval.
     pub fn approvals(&self) -> BoxFuture<'_, Result<Vec<Approval>, Unavailable>> {
-        Box::pin(async move {
-            if self.gateway.agreed().cluster_version() < APPROVALS_SINCE {
-                return Ok(Vec::new());
-            }
-            self.query(query::Approvals).await
-        })
+        Box::pin(self.query(query::Approvals))
     }
 
     /// A page of the audit log.
@@ -121,66 +147,32 @@ impl CatalogClient {
 
     /// The reports of all nodes and watchdogs.
     pub fn reports(&self) -> BoxFuture<'_, Result<Vec<Report>, Unavailable>> {
-        Box::pin(async move {
-            if !self.keeps_reports() {
-                return Ok(Vec::new());
-            }
-            self.query(query::Reports).await
-        })
+        Box::pin(self.query(query::Reports))
     }
 
     /// The cluster's default backup and its restores.
     pub fn backups(&self) -> BoxFuture<'_, Result<Backups, Unavailable>> {
-        Box::pin(async move {
-            if !self.has_cluster_version(BACKUP_SINCE).await? {
-                return Ok(Backups::default());
-            }
-            Ok(*self.query(query::Backups).await?)
-        })
+        Box::pin(async move { Ok(*self.query(query::Backups).await?) })
     }
 
     /// Running recoveries and the receipts of recent ones, oldest first.
     pub fn recoveries(&self) -> BoxFuture<'_, Result<Vec<RecoveryJob>, Unavailable>> {
-        Box::pin(async move {
-            if !self.has_cluster_version(RECOVERY_SINCE).await? {
-                return Ok(Vec::new());
-            }
-            self.query(query::Recoveries).await
-        })
+        Box::pin(self.query(query::Recoveries))
     }
 
     /// Current and recent rolling upgrades, oldest first.
     pub fn upgrades(&self) -> BoxFuture<'_, Result<Vec<Upgrade>, Unavailable>> {
-        Box::pin(async move {
-            if !self.has_cluster_version(UPGRADES_SINCE).await? {
-                return Ok(Vec::new());
-            }
-            self.query(query::Upgrades).await
-        })
+        Box::pin(self.query(query::Upgrades))
     }
 
     /// All services by name, including deleted ones.
     pub fn services(&self) -> BoxFuture<'_, Result<Vec<Service>, Unavailable>> {
-        Box::pin(async move {
-            if !self.has_cluster_version(SERVICES_SINCE).await? {
-                return Ok(Vec::new());
-            }
-            self.query(query::Services).await
-        })
+        Box::pin(self.query(query::Services))
     }
 
     /// Recent faults and drills, with the report of one drill if its id is given.
     pub fn drills(&self, report_of: Option<u64>) -> BoxFuture<'_, Result<Drills, Unavailable>> {
-        Box::pin(async move {
-            if !self.has_cluster_version(DRILLS_SINCE).await? {
-                return Ok(Drills::default());
-            }
-            self.query(query::Drills(report_of.unwrap_or(0))).await
-        })
-    }
-
-    pub(crate) fn keeps_reports(&self) -> bool {
-        self.gateway.agreed().cluster_version() >= REPORTS_SINCE
+        Box::pin(self.query(query::Drills(report_of.unwrap_or(0))))
     }
 
     /// Returns the result of a query, or `NotLeading` if the catalog has been rolled back.
@@ -206,5 +198,16 @@ impl CatalogClient {
             }
             if verdict == Verdict::Current { Ok(()) } else { Err(Unavailable::NotLeading) }
         })
+    }
+
+    /// Nodes whose disk is full or too full for a snapshot, each with its report's expiry time.
+    pub(crate) async fn full_disks(&self) -> Result<Vec<(NodeId, Timestamp)>, Unavailable> {
+        let full = |report: &Report| {
+            let ReportKey { subject, source, property } = &report.key;
+            let Kind::Node(node) = subject.kind() else { return None };
+            let is_about_space = property == codes::DISK_FULL.id || property == codes::ROWS_TOO_LARGE.id;
+            (source == SOURCE_OWN && is_about_space).then(|| (node, report.expires()))
+        };
+        Ok(self.reports().await?.iter().filter_map(full).collect())
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::CatalogClient;
 use crate::catalog::catalog_cache::cached_layout;
-use crate::catalog::layout::LastAsked;
+use crate::catalog::layout::CachedPlacements;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Published {
@@ -51,7 +51,7 @@ impl CatalogClient {
         }
     }
 
-    pub(crate) fn publish(&self, layout: &Arc<Layout>, read: Option<&LastAsked>) {
+    pub(crate) fn publish(&self, layout: &Arc<Layout>, read: Option<&CachedPlacements>) {
         let (old, position) =
             (self.published.layout.send_replace(Arc::clone(layout)), read.map(|it| it.position));
         // These are read concurrently with the position, so they may catch up one read later.

@@ -3,15 +3,18 @@
 //! `engine::serving::fencing` has the proof. It relies on every node reporting the seed set that it has stored.
 
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 
-use engine::catalog::{CATALOG, Command, FENCES_SINCE, Refusal, Reply};
+use engine::catalog::{CATALOG, Command, Refusal, Reply};
 use engine::id::{NodeId, PartitionId};
 use engine::serving::Lineages;
 use partition::messages::Unavailable;
+use peers::gateway::Gateway;
 
-use crate::Node;
+use crate::catalog::CatalogClient;
 use crate::catalog::layout::Layout;
+use crate::liveness::FailureDetector;
+use crate::node_lease::NodeLease;
 
 /// How often per lease renewal a fence or a report checks whether it can proceed.
 const POLLS_PER_RENEWAL: u32 = 4;
@@ -31,7 +34,16 @@ pub enum FenceError {
     Unproven(BTreeSet<NodeId>),
 }
 
-impl Node {
+/// Records and proves fences.
+#[derive(Debug)]
+pub struct Fences {
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) node_lease: Arc<NodeLease>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) catalog: Arc<CatalogClient>,
+}
+
+impl Fences {
     /// The `lost` nodes that the reachable nodes cannot fence. An operator must attest that they cannot run.
     pub fn unfenceable(&self, layout: &Layout, lost: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let seeds = layout.placement(CATALOG, PartitionId(0));
@@ -54,11 +66,11 @@ impl Node {
             _ => return Err(FenceError::Catalog(Unavailable::unexpected_reply())),
         };
         self.catalog.announce_change();
-        let (leasing, lost) = (&self.peer_handler.leasing, lost - attested);
+        let (node_lease, lost) = (&self.node_lease, lost - attested);
         let grantors = seeds.grantors(&lost);
         loop {
             let confirmed: BTreeSet<_> =
-                grantors.iter().copied().filter(|it| leasing.confirm(*it, lineages)).collect();
+                grantors.iter().copied().filter(|it| node_lease.confirm(*it, lineages)).collect();
             if seeds.unfenced(&lost, &confirmed).is_empty() {
                 return Ok(());
             }
@@ -66,29 +78,29 @@ impl Node {
             if !unproven.is_empty() {
                 return Err(FenceError::Unproven(unproven));
             }
-            tokio::time::sleep(leasing.settings.renew / POLLS_PER_RENEWAL).await;
+            tokio::time::sleep(node_lease.settings.renew / POLLS_PER_RENEWAL).await;
         }
     }
 
     fn reachable_nodes(&self) -> BTreeSet<NodeId> {
-        self.peer_handler.connected().into_iter().chain([self.gateway().me()]).collect()
+        self.detector.connected().into_iter().chain([self.gateway.me()]).collect()
     }
 
     /// Reports each seed set that this node has stored to the catalog. Never returns.
     pub(crate) async fn report_seed_sets(&self) {
-        let (leasing, mut watch) = (&self.peer_handler.leasing, self.catalog().watch());
+        let (node_lease, mut watch) = (&self.node_lease, self.catalog.watch());
         loop {
             let layout = watch.layout();
             let report = layout
                 .placement(CATALOG, PartitionId(0))
-                .filter(|_| !layout.is_kept && layout.cluster_settings.cluster_version() >= FENCES_SINCE)
-                .and_then(|seeds| seeds.seed_set_report(self.gateway().me()));
+                .filter(|_| !layout.is_kept)
+                .and_then(|seeds| seeds.seed_set_report(self.gateway.me()));
             if let Some(report) = report {
                 // A layout is cached and given to the node lease before it is published.
                 let is_stored =
-                    self.peer_handler.on_disk.lock().unwrap_or_else(PoisonError::into_inner).is_current();
-                if !is_stored || !leasing.is_from_current_seeds() {
-                    tokio::time::sleep(leasing.settings.renew / POLLS_PER_RENEWAL).await;
+                    self.catalog.layout_file.lock().unwrap_or_else(PoisonError::into_inner).is_current();
+                if !is_stored || !node_lease.is_from_current_seeds() {
+                    tokio::time::sleep(node_lease.settings.renew / POLLS_PER_RENEWAL).await;
                     continue;
                 }
                 // The next layout shows whether to retry.

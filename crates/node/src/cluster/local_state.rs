@@ -1,38 +1,55 @@
 //! The node's state as the controllers see it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use control::LocalState;
 use control::repair::ReplicaFault;
 use engine::id::{HubId, NodeId};
 use engine::serving::Group;
+use partition::registry::ReplicaRegistry;
 use partition::replica::ReplicaHandle;
+use peers::gateway::Gateway;
 use storage::GroupKey;
 
-use super::Broken;
-use crate::Node;
+use crate::catalog::CatalogClient;
+use crate::liveness::FailureDetector;
+use crate::node_storage::NodeStorage;
+use crate::replicas::Replicas;
+use crate::replicas::closed::ClosedReason;
 
-impl LocalState for Node {
+/// Answers the controllers' questions about this node.
+#[derive(Debug)]
+pub(crate) struct LocalView {
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) registry: ReplicaRegistry,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) storage: Arc<NodeStorage>,
+    pub(crate) replicas: Arc<Replicas>,
+}
+
+impl LocalState for LocalView {
     fn node_id(&self) -> NodeId {
-        self.gateway().me()
+        self.gateway.me()
     }
 
     fn stored_hubs(&self) -> BTreeSet<HubId> {
-        self.hubs_here()
+        self.replicas.stored_hubs()
     }
 
     fn is_contested(&self, hub: HubId) -> bool {
-        self.peer_handler.is_contested(hub)
+        self.replicas.closed.is_contested(hub)
     }
 
     fn stored_replicas(&self, group: Group) -> Vec<u64> {
-        self.recovered_of(|it| it == group).iter().map(|key| key.replica).collect()
+        self.storage.recovered_of(|it| it == group).iter().map(|key| key.replica).collect()
     }
 
     fn may_open(&self, (hub, partition): Group) -> bool {
         self.registry.get(hub, partition).is_none()
-            && !self.peer_handler.is_broken(hub, partition)
-            && self.peer_handler.ended.key_of((hub, partition)).is_none()
+            && !self.replicas.closed.must_stay_closed(hub, partition)
+            && self.replicas.ended.key_of((hub, partition)).is_none()
     }
 
     fn hosted_replicas(&self) -> Vec<GroupKey> {
@@ -41,18 +58,21 @@ impl LocalState for Node {
 
     fn faulty_replicas(&self) -> Vec<(GroupKey, ReplicaFault)> {
         let open = self.registry.all().into_iter().filter_map(|(it, _)| Some((it.key, fault_of(&it)?)));
-        let unopened = self.peer_handler.unopened().into_iter().map(|(key, why)| {
-            (key, if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed })
+        let unopened = self.replicas.closed.unopened().into_iter().map(|(key, why)| {
+            (
+                key,
+                if why == ClosedReason::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed },
+            )
         });
         open.chain(unopened).collect()
     }
 
     fn oversized_replicas(&self) -> Vec<GroupKey> {
-        self.groups_out_of_space()
+        self.storage.groups_out_of_space()
     }
 
     fn known_leader(&self, group: Group) -> Option<NodeId> {
-        self.leader_of(group)
+        self.gateway.leader_of(group)
     }
 
     fn leads_catalog(&self) -> bool {
@@ -60,15 +80,15 @@ impl LocalState for Node {
     }
 
     fn connected_nodes(&self) -> BTreeSet<NodeId> {
-        self.peer_handler.connected()
+        self.detector.connected()
     }
 
     fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32> {
-        self.peer_handler.editions()
+        self.detector.cluster_versions()
     }
 
-    fn agreed_cluster_version(&self) -> u32 {
-        self.gateway().agreed().cluster_version()
+    fn known_cluster_version(&self) -> u32 {
+        self.gateway.cluster_version().get()
     }
 }
 

@@ -1,35 +1,28 @@
-//! The parts of a node that exist because it belongs to a cluster.
+//! The controllers that make a node a member of its cluster.
 //!
-//! - [`reconciler`] drives the `control` crate. `local_state` supplies its input; `proposals` and `rollback` execute its
-//!   actions, with [`crate::replicas`]
-//! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
-//! - [`watchdog`], `health_reports`: find and report faults; [`outages`]: declares quorum loss
-//! - [`node_lease`]: whether this node may serve; [`fence`] ends lineages, and `lineages` stores that
-//! - [`leader_balance`]: leader placement
+//! - `reconciler` drives the `control` crate. `local_state` supplies its input; `proposals` and `rollback` execute its
+//!   actions, with [`crate::replicas`] and [`crate::hubs`]
+//! - `peer_handler` passes peer messages on
+//! - `watchdog` finds stalls, and [`outages`] declares quorum loss
+//! - `lease_renewal` keeps the node lease, and [`fence`] ends lineages
+//! - [`upgrade`] raises the cluster version
 
-mod duplicates;
 pub mod fence;
-mod health_reports;
-pub mod leader_balance;
-pub mod lineages;
-mod local_state;
-pub mod node_lease;
+pub(crate) mod lease_renewal;
+pub(crate) mod local_state;
 pub mod outages;
-mod peer_handler;
+pub(crate) mod peer_handler;
 mod proposals;
 pub(crate) mod reconciler;
 mod rollback;
 #[cfg(test)]
 mod tests;
-pub mod watchdog;
+pub mod upgrade;
+pub(crate) mod watchdog;
 
 use std::sync::Arc;
 
 use peers::gateway::Gateway;
-
-pub use self::peer_handler::{Broken, PeerHandler};
-pub use crate::catalog::catalog_cache::OnDisk;
-pub(crate) use crate::lifecycle::upgrade::HoldCursor;
 
 /// A process's identity in its cluster, and its connection to the other nodes.
 #[derive(Debug, Clone)]

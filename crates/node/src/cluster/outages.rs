@@ -5,19 +5,26 @@
 //! cannot tell dead nodes from a network partition, so safety never depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::placement::Absent;
+use engine::catalog::placement::UnresponsiveNodes;
 use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{HubId, NodeId};
 use engine::serving::Group;
 use engine::time::Timestamp;
+use peers::gateway::Gateway;
+use platform::Clock;
 use runtime::observe::codes;
+use runtime::observe::metrics::Metrics;
 use tokio::sync::watch;
 
-use crate::Node;
+use crate::catalog::CatalogClient;
 use crate::catalog::layout::Layout;
-use crate::replicas::evidence::{Collected, NODE_CALLS_SINCE};
+use crate::liveness::FailureDetector;
+use crate::replicas::evidence::Collected;
+use crate::replicas::inspector::GroupInspector;
+use crate::time::TrustedTime;
 
 /// The time between checks, and the timeout of each.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -50,7 +57,7 @@ pub enum Quorum {
 
 impl Quorum {
     /// Judges a group that has no leader.
-    pub fn of(placement: &PlacementView, collected: &Collected, absent: &Absent) -> Self {
+    pub fn of(placement: &PlacementView, collected: &Collected, absent: &UnresponsiveNodes) -> Self {
         if collected.survivors(placement).has_quorum() {
             return Self::Reachable;
         }
@@ -70,9 +77,9 @@ impl Quorum {
 
 /// When each condition was first observed, by the monotonic and the wall clock.
 #[derive(Debug)]
-struct Onsets<K>(BTreeMap<K, (Duration, Timestamp)>);
+struct FirstSeen<K>(BTreeMap<K, (Duration, Timestamp)>);
 
-impl<K: Ord + Copy> Onsets<K> {
+impl<K: Ord + Copy> FirstSeen<K> {
     /// Takes the current conditions, and returns those that have lasted long enough.
     fn update(
         &mut self,
@@ -103,39 +110,52 @@ pub fn by_hub(quorums: &BTreeMap<Group, Timestamp>) -> BTreeMap<HubId, (Vec<u32>
     hubs
 }
 
-impl Node {
+/// Declares outages, and ends them.
+#[derive(Debug)]
+pub struct OutageDetector {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) inspector: Arc<GroupInspector>,
+    pub(crate) declared: watch::Sender<Outages>,
+}
+
+impl OutageDetector {
     /// The groups in declared quorum loss, each with the time at which this node first found its quorum missing.
     pub fn lost_quorums(&self) -> BTreeMap<Group, Timestamp> {
-        let mut lost = self.outages.borrow().quorums.clone();
-        lost.retain(|group, _| self.leader_of(*group).is_none());
+        let mut lost = self.declared.borrow().quorums.clone();
+        lost.retain(|group, _| self.gateway.leader_of(*group).is_none());
         lost
     }
 
     /// Follows the declared outages.
-    pub fn outages(&self) -> watch::Receiver<Outages> {
-        self.outages.subscribe()
+    pub fn subscribe(&self) -> watch::Receiver<Outages> {
+        self.declared.subscribe()
     }
 
     /// Keeps the declared outages current. Never returns.
-    pub(crate) async fn watch_outages(&self) {
-        let (mut groups, mut nodes) = (Onsets(BTreeMap::new()), Onsets(BTreeMap::new()));
-        let (started, me) = (self.platform.clock.monotonic(), self.gateway().me());
+    pub(crate) async fn run(&self) {
+        let (mut groups, mut nodes) = (FirstSeen(BTreeMap::new()), FirstSeen(BTreeMap::new()));
+        let (started, me) = (self.clock.monotonic(), self.gateway.me());
         loop {
             tokio::time::sleep(INTERVAL).await;
             // Peers that reject this process as a duplicate are not down.
-            if self.gateway().links().is_contested() {
-                (groups, nodes) = (Onsets(BTreeMap::new()), Onsets(BTreeMap::new()));
-                self.gateway().set_lost_quorums(BTreeSet::new());
-                let before = self.outages.borrow().clone();
+            if self.gateway.links().is_contested() {
+                (groups, nodes) = (FirstSeen(BTreeMap::new()), FirstSeen(BTreeMap::new()));
+                self.gateway.set_lost_quorums(BTreeSet::new());
+                let before = self.declared.borrow().clone();
                 if before != Outages::default() {
                     self.publish_outages(&self.catalog.last_accepted_layout(), &before, Outages::default());
                 }
                 continue;
             }
-            let (layout, peers) = (self.catalog.last_accepted_layout(), self.peer_handler.connected());
+            let (layout, peers) = (self.catalog.last_accepted_layout(), self.detector.connected());
             let judged = self.judge_leaderless(&layout).await;
-            let now = (self.platform.clock.monotonic(), self.now());
-            let before = self.outages.borrow().clone();
+            let now = (self.clock.monotonic(), self.time.now());
+            let before = self.declared.borrow().clone();
             // A missed report neither begins nor ends a quorum loss.
             let missing = judged.iter().filter(|(group, quorum)| {
                 **quorum == Quorum::Missing
@@ -143,21 +163,19 @@ impl Node {
             });
             let outages = Outages {
                 quorums: groups.update(missing.map(|(group, _)| *group), now),
-                nodes: nodes.update(self.absent(&layout.nodes).nodes.into_keys(), now),
-                is_announcer: peers
-                    .range(..me)
-                    .all(|peer| self.peer_handler.is_older(*peer, NODE_CALLS_SINCE)),
+                nodes: nodes.update(self.detector.absent(&layout.nodes).nodes.into_keys(), now),
+                is_announcer: peers.range(..me).next().is_none(),
             };
             if layout.is_kept && now.0 < started + STARTUP_GRACE {
                 continue;
             }
             // A peer that has connected meanwhile may bring the quorum back.
-            let is_current = self.peer_handler.connected().is_subset(&peers);
+            let is_current = self.detector.connected().is_subset(&peers);
             let certain =
                 outages.quorums.keys().filter(|it| is_current && judged.get(*it) == Some(&Quorum::Missing));
-            self.gateway().set_lost_quorums(certain.copied().collect());
+            self.gateway.set_lost_quorums(certain.copied().collect());
             // A removed node reaches no peer, even in a healthy cluster.
-            if outages != before && !self.gateway().is_removed() {
+            if outages != before && !self.gateway.is_removed() {
                 self.publish_outages(&layout, &before, outages);
             }
         }
@@ -165,12 +183,12 @@ impl Node {
 
     async fn judge_leaderless(&self, layout: &Layout) -> BTreeMap<Group, Quorum> {
         let all = active_placements(layout).map(|placement| (placement.hub, placement.partition));
-        let groups = Vec::from_iter(all.filter(|group| self.leader_of(*group).is_none()));
+        let groups = Vec::from_iter(all.filter(|group| self.gateway.leader_of(*group).is_none()));
         if groups.is_empty() {
             return BTreeMap::new();
         }
         let (collected, absent) =
-            (self.collect_evidence(&groups, INTERVAL).await, self.absent(&layout.nodes));
+            (self.inspector.collect_evidence(&groups, INTERVAL).await, self.detector.absent(&layout.nodes));
         let judge = |group: Group| {
             Some((group, Quorum::of(layout.placement(group.0, group.1)?, &collected, &absent)))
         };
@@ -182,7 +200,7 @@ impl Node {
         let partitions = outages.quorums.keys().filter(|(hub, _)| *hub != CATALOG).count();
         self.metrics.partitions.quorum_lost.set(i64::try_from(partitions).unwrap_or(i64::MAX));
         self.metrics.partitions.catalog_quorum_lost.set(new.contains_key(&CATALOG).into());
-        self.outages.send_replace(outages);
+        self.declared.send_replace(outages);
         let hubs = layout.hubs.iter().map(|hub| (hub.id, hub.name.as_str()));
         for (id, hub) in hubs.chain([(CATALOG, "(catalog)")]).filter(|(id, _)| old.get(id) != new.get(id)) {
             match new.get(&id) {
@@ -197,7 +215,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::placement::Absence;
+    use engine::catalog::placement::UnresponsiveNode;
     use engine::recovery::{Condition, Evidence, Membership};
 
     use super::*;
@@ -207,10 +225,10 @@ mod tests {
     fn judge(replicas: &str) -> Quorum {
         let placement = layout().placements.into_iter().find(|it| it.replicas.len() == 3).unwrap();
         let voters = Vec::from_iter(placement.replicas.iter().map(|it| it.replica));
-        let (mut collected, mut absent) = (Collected::default(), Absent::default());
+        let (mut collected, mut absent) = (Collected::default(), UnresponsiveNodes::default());
         for (placed, state) in placement.replicas.iter().zip(replicas.chars()) {
-            let absence = Absence { since: Duration::ZERO, replaced_at: None };
-            absent.nodes.extend((state == 'd').then_some((placed.node, absence)));
+            let unresponsive = UnresponsiveNode { since: Duration::ZERO, replaced_at: None };
+            absent.nodes.extend((state == 'd').then_some((placed.node, unresponsive)));
             let condition = match state {
                 'i' => Condition::Intact,
                 'r' => Condition::Recovering,
@@ -239,7 +257,7 @@ mod tests {
     #[test]
     fn only_an_uninterrupted_outage_is_declared_and_it_keeps_its_onset() {
         let at = |seconds| (Duration::from_secs(seconds), Timestamp::ZERO.plus(Duration::from_secs(seconds)));
-        let mut onsets = Onsets(BTreeMap::new());
+        let mut onsets = FirstSeen(BTreeMap::new());
         assert!(onsets.update("ab".chars(), at(1)).is_empty());
         assert!(onsets.update("a".chars(), at(5)).is_empty());
         assert_eq!(onsets.update("ab".chars(), at(6)), BTreeMap::from([('a', at(1).1)]));

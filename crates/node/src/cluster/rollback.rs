@@ -4,10 +4,10 @@ use engine::catalog::HubView;
 use engine::id::{NodeId, PartitionId};
 use runtime::observe::codes;
 
-use super::Broken;
-use crate::Node;
+use crate::cluster::reconciler::ActionExecutor;
+use crate::replicas::closed::ClosedReason;
 
-impl Node {
+impl ActionExecutor {
     pub(crate) fn report_rollback(&self, node: Option<NodeId>) {
         if self.metrics.partitions.catalog_older.set(1) == 0 {
             let code = codes::CATALOG_OLDER.id;
@@ -16,13 +16,13 @@ impl Node {
     }
 
     pub(crate) async fn close_contested(&self, hub: &HubView) {
-        if !self.peer_handler.is_contested(hub.id) {
+        if !self.replicas.closed.is_contested(hub.id) {
             let code = codes::CATALOG_OLDER.id;
             tracing::error!(code, hub = hub.name, "closing task hub: the catalog gave its id to another hub");
         }
-        self.close_hub(hub.id).await;
+        self.hub_registry.close(hub.id).await;
         for partition in (0..hub.partitions).map(PartitionId) {
-            self.close_replica((hub.id, partition), Broken::Contested).await;
+            self.replicas.close_replica((hub.id, partition), ClosedReason::Contested).await;
         }
     }
 }

@@ -10,7 +10,7 @@ mod tables;
 use std::path::Path;
 use std::sync::Arc;
 
-use engine::catalog::CLUSTER_VERSION;
+use engine::cluster_version::CLUSTER_VERSION;
 use peers::identity::files::Files;
 use platform::disk::Disk;
 use runtime::observe::codes::{self, Code};
@@ -18,7 +18,7 @@ use storage::{Error, Recovered, Roster, Wal};
 
 pub use self::overlay_disk::OverlayDisk;
 pub use self::recovery::{end_doubt, end_doubt_in};
-use crate::cluster::lineages;
+use crate::node_lease::lineages;
 
 /// One result of the verification.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::catalog::{FOLLOW_WORKERS_SINCE, Lease};
+use engine::catalog::Lease;
 use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::LeaseEvent;
 
 use super::lease::append;
-use crate::hub::work_reports::working_apps;
-use crate::{Hub, Node};
+use crate::Hub;
+use crate::events::Webhooks;
+use crate::reports::work_reports::working_apps;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The minimum interval between events about one pair of apps.
@@ -21,16 +22,15 @@ const REPEAT_AFTER: Duration = Duration::from_secs(3_600);
 const PAIRS_MAX: usize = 64;
 
 /// Runs until cancelled.
-pub(super) async fn watch(node: &Node, hub: &Hub) {
+pub(super) async fn watch(webhooks: &Webhooks, hub: &Hub) {
     let mut published: BTreeMap<(String, String), Duration> = BTreeMap::new();
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let lease = hub.lease().borrow().clone();
-        let Some(lease) = lease.filter(|_| node.gateway().agreed().cluster_version() >= FOLLOW_WORKERS_SINCE)
-        else {
+        let Some(lease) = lease else {
             continue;
         };
-        let now = node.platform().clock.monotonic();
+        let now = webhooks.platform.clock.monotonic();
         published.retain(|_, at| *at + REPEAT_AFTER > now);
         for event in conflicts(hub, &lease) {
             let pair = (event.from_app.clone(), event.to_app.clone());
@@ -43,7 +43,7 @@ pub(super) async fn watch(node: &Node, hub: &Hub) {
 
 /// Pairs the first working app, by name, with each of the others.
 fn conflicts(hub: &Hub, lease: &Lease) -> Vec<LeaseEvent> {
-    let workers = hub.dispatch().parties();
+    let workers = hub.dispatch().worker_groups();
     let mut apps = working_apps(lease, workers.keys().map(|(site, app)| (site.as_str(), app.as_str())));
     let Some((first_app, first_site)) = apps.pop_first() else { return Vec::new() };
     let events = apps.into_iter().map(|(app, site)| LeaseEvent {

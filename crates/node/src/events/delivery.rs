@@ -1,13 +1,14 @@
 //! Runs one webhook sender per subscription and partition of each open task hub.
 //!
-//! A new leader configures the partition's feed from the settings, then starts its senders. They stop with
-//! the leadership, hub or server; their progress is in the log. Concurrency is limited per subscription, so a
-//! stalled receiver delays no other.
+//! A new leader configures the partition's feed from the hub's and the node's subscriptions, then starts its
+//! senders. They stop with the leadership, hub or server, and start afresh when the hub's subscriptions change; their
+//! progress is in the log. Concurrency is limited per subscription, so a stalled receiver delays no other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::catalog::HubSubscriptions;
 use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Growth;
@@ -19,14 +20,14 @@ use runtime::observe::codes;
 use runtime::tasks::{Supervisor, join_subtasks};
 use runtime::webhook::envelope::{self, Origin};
 use runtime::webhook::post::Outcome;
-use runtime::webhook::post::{self, Connections};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::lease;
-use super::receiver::Receiver;
-use super::sender::{RETRY, Step, Terms, WebhookSender};
-use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
+use super::receiver::{Clients, Receiver};
+use super::sender::{RETRY, SenderSettings, Step, WebhookSender};
+use crate::events::Webhooks;
+use crate::{Hub, for_each_led_partition, for_each_open_hub};
 
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
 const PAGE: usize = 512;
@@ -36,68 +37,91 @@ const ACK_BATCH_SIZE: u64 = 512;
 /// State shared by all webhook senders of a node.
 #[derive(Debug)]
 struct Shared {
-    node: Arc<Node>,
-    connections: Connections,
+    webhooks: Arc<Webhooks>,
+    clients: Arc<Clients>,
 }
 
 /// Starts delivering events.
-pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
-    let settings = &node.config().events;
-    let by_https = settings
-        .subscriptions
-        .iter()
-        .chain(&settings.cluster_subscriptions)
-        .any(|known| known.url.scheme_str() == Some("https"));
-    let connections = post::connect(by_https, settings.posts_max);
-    for subscription in &settings.cluster_subscriptions {
-        let name = format!("cluster events for {}", subscription.name);
-        let context = (Arc::clone(node), subscription.clone(), connections.clone());
-        tasks.spawn(name, &context, |(node, subscription, connections), _| {
-            super::outages::announce(node, subscription, connections)
-        });
-    }
-    let shared = Arc::new(Shared { connections, node: Arc::clone(node) });
-    for_each_open_hub(node, tasks, "events", move |hub| serve_hub(Arc::clone(&shared), hub));
+pub(crate) fn spawn(webhooks: &Arc<Webhooks>, tasks: &Supervisor) {
+    let clients = Arc::new(Clients::default());
+    super::outages::spawn(webhooks, &clients, tasks);
+    let shared = Arc::new(Shared { clients, webhooks: Arc::clone(webhooks) });
+    for_each_open_hub(&webhooks.hub_registry, tasks, "events", move |hub| {
+        let shared = Arc::clone(&shared);
+        async move { hub.follow_setting(Hub::own_subscriptions, || serve_hub(&shared, &hub)).await }
+    });
 }
 
 /// Serves the hub's locally led partitions.
-async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
-    let settings = &shared.node.config().events;
-    let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name() && !hub.is_rehearsal());
-    let subscriptions = of_hub
-        .map(|known| (known.clone(), Arc::new(Receiver::new(&shared.node, known, &shared.connections))))
-        .collect();
-    let serving = Arc::new(Serving {
-        keep: settings.feed_of(hub.name()).map_or(0, |feed| feed.keep),
-        subscriptions,
-        shared: Arc::clone(&shared),
-        hub: Arc::clone(&hub),
+async fn serve_hub(shared: &Arc<Shared>, hub: &Arc<Hub>) {
+    let Shared { webhooks, clients } = &**shared;
+    let with_receiver = |known: Subscription| {
+        let receiver = Arc::new(Receiver::new(webhooks, &known, clients));
+        (known, receiver)
+    };
+    let delivery = Arc::new(HubDelivery {
+        keep: if hub.has_feed(&webhooks.config) { webhooks.config.events.keep } else { 0 },
+        subscriptions: hub.feed_subscriptions(&webhooks.config).into_iter().map(with_receiver).collect(),
+        own: hub.own_subscriptions(),
+        shared: Arc::clone(shared),
+        hub: Arc::clone(hub),
     });
-    for_each_led_partition(&hub, |partition| {
-        let serving = Arc::clone(&serving);
-        Some(move || Arc::clone(&serving).serve(partition))
+    for_each_led_partition(hub, |partition| {
+        let delivery = Arc::clone(&delivery);
+        Some(move || Arc::clone(&delivery).serve(partition))
     })
     .await;
 }
 
 /// The delivery settings shared by a hub's partitions.
 #[derive(Debug)]
-struct Serving {
+struct HubDelivery {
     shared: Arc<Shared>,
     hub: Arc<Hub>,
     subscriptions: Vec<(Subscription, Arc<Receiver>)>,
+    /// The hub's own subscriptions, as this node knew them at the start.
+    own: HubSubscriptions,
     keep: u64,
 }
 
-impl Serving {
+/// What to do with the backlog of subscriptions that the hub has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Removals {
+    /// Keep it, so that other subscriptions do not wait for the catalog.
+    Postponed,
+    /// Delete it once the catalog has confirmed that the hub has not subscribed again.
+    Confirmed,
+}
+
+impl HubDelivery {
+    fn is_served(&self, name: &str) -> bool {
+        self.subscriptions.iter().any(|(known, _)| known.name == name)
+    }
+
+    /// Whether the hub has removed the subscription, or changed it to one that needs no feed.
+    fn has_hub_ended(&self, name: &str) -> bool {
+        let current = self.own.webhooks.get(name).map(|it| Subscription::of_hub(self.hub.name(), name, it));
+        !self.is_served(name)
+            && current.map_or_else(|| self.own.removed.iter().any(|it| it == name), |parsed| parsed.is_ok())
+    }
+
+    /// Fails if the catalog has other subscriptions, in which case this task is about to be replaced.
+    async fn confirm_subscriptions(&self) -> Result<(), Unavailable> {
+        let Webhooks { catalog, hub_registry, .. } = &*self.shared.webhooks;
+        let views = catalog.hubs().await?;
+        let view = views.iter().find(|it| it.id == self.hub.id()).ok_or(Unavailable::NotLeading)?;
+        hub_registry.apply_limits(view);
+        if self.hub.own_subscriptions() == self.own { Ok(()) } else { Err(Unavailable::NotLeading) }
+    }
+
     /// Configures the partition's feed and runs its senders until cancelled.
     async fn serve(self: Arc<Self>, partition: PartitionId) {
-        let status = self.configured(partition).await;
+        let mut status = self.configured(partition, Removals::Postponed).await;
         let mut webhook_senders = JoinSet::new();
         for (subscription, receiver) in &self.subscriptions {
             let upto = status.subscriptions.iter().find(|known| known.name == subscription.name);
             let upto = upto.map_or(status.last, |known| known.upto);
-            let run = Run {
+            let run = SenderTask {
                 shared: Arc::clone(&self.shared),
                 hub: Arc::clone(&self.hub),
                 partition,
@@ -107,12 +131,15 @@ impl Serving {
             };
             webhook_senders.spawn(run.go(upto));
         }
+        if status.subscriptions.iter().any(|known| self.has_hub_ended(&known.name)) {
+            status = self.configured(partition, Removals::Confirmed).await;
+        }
         if partition == lease::LEASE_FEED_PARTITION && status.keep > 0 {
-            let node = &self.shared.node;
+            let webhooks = &self.shared.webhooks;
             tokio::join!(
                 join_subtasks(&mut webhook_senders),
-                lease::publish_events(node, &self.hub, status.lease),
-                Box::pin(super::apps::watch(node, &self.hub))
+                lease::publish_events(webhooks, &self.hub, status.lease),
+                Box::pin(super::apps::watch(webhooks, &self.hub))
             );
         }
         join_subtasks(&mut webhook_senders).await;
@@ -121,11 +148,11 @@ impl Serving {
     }
 
     /// Configures a partition's feed, retrying until it succeeds, and returns its status.
-    async fn configured(&self, partition: PartitionId) -> FeedStatus {
+    async fn configured(&self, partition: PartitionId, removals: Removals) -> FeedStatus {
         let task =
-            self.shared.node.tasks().reporter(&format!("events of {}/{}", self.hub.name(), partition.0));
+            self.shared.webhooks.tasks.reporter(&format!("events of {}/{}", self.hub.name(), partition.0));
         loop {
-            match self.configure(partition).await {
+            match self.configure(partition, removals).await {
                 Ok(status) => return status,
                 Err(why) => {
                     let hub = self.hub.name();
@@ -137,12 +164,18 @@ impl Serving {
     }
 
     /// Keeps subscriptions unknown to this node: other nodes may have them configured, so their events must wait.
-    async fn configure(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
-        let (status, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
+    async fn configure(&self, partition: PartitionId, removals: Removals) -> Result<FeedStatus, Unavailable> {
+        if removals == Removals::Confirmed {
+            self.confirm_subscriptions().await?;
+        }
+        let (status, settings) = (self.hub.feed(partition).await?, &self.shared.webhooks.config.events);
         let names = status.subscriptions.iter().map(|known| &known.name);
-        let unknown: Vec<&String> =
-            names.clone().filter(|name| !settings.names(self.hub.name(), name)).collect();
-        let mut keep = self.keep;
+        let (mut ended, mut unknown): (Vec<&String>, Vec<&String>) =
+            names.clone().filter(|name| !self.is_served(name)).partition(|name| self.has_hub_ended(name));
+        ended.retain(|_| removals == Removals::Postponed);
+        unknown
+            .retain(|name| self.own.webhooks.contains_key(*name) || !settings.names(self.hub.name(), name));
+        let mut keep = if ended.is_empty() { self.keep } else { self.keep.max(status.keep) };
         if !unknown.is_empty() {
             let (code, hub) = (codes::SUBSCRIPTION_UNKNOWN.id, self.hub.name());
             tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events are waiting for a node that has their subscription configured");
@@ -150,12 +183,11 @@ impl Serving {
         }
         // Retention may have been raised for a failed receiver on every node but this one.
         let is_behind = |upto: u64| status.last.saturating_sub(upto) > keep;
-        let is_configured = |name: &String| self.subscriptions.iter().any(|(known, _)| known.name == *name);
-        if status.subscriptions.iter().any(|known| is_configured(&known.name) && is_behind(known.upto)) {
+        if status.subscriptions.iter().any(|known| self.is_served(&known.name) && is_behind(known.upto)) {
             keep = keep.max(status.keep);
         }
         let wanted: BTreeSet<&String> =
-            self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).collect();
+            self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).chain(ended).collect();
         // A previous leader may have stopped while deleting the feed's events.
         let has_leftovers = keep == 0 && status.last >= status.first.max(1);
         if status.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
@@ -163,13 +195,17 @@ impl Serving {
         }
         let wanted = ConfigureFeed { keep, subscriptions: wanted.into_iter().cloned().collect() };
         self.hub.submit_to_partition(partition, Command::ConfigureFeed(wanted)).await?;
-        self.hub.feed(partition).await
+        let status = self.hub.feed(partition).await?;
+        // The remaining steps of an earlier deletion undo the change.
+        let has_cursor = |name: &String| status.subscriptions.iter().any(|known| known.name == *name);
+        let is_complete = self.subscriptions.iter().all(|(known, _)| has_cursor(&known.name));
+        if is_complete { Ok(status) } else { Err(Unavailable::Unknown) }
     }
 }
 
 /// A running webhook sender.
 #[derive(Debug)]
-struct Run {
+struct SenderTask {
     shared: Arc<Shared>,
     hub: Arc<Hub>,
     partition: PartitionId,
@@ -178,23 +214,23 @@ struct Run {
     receiver: Arc<Receiver>,
 }
 
-impl Drop for Run {
+impl Drop for SenderTask {
     fn drop(&mut self) {
         self.report(None);
     }
 }
 
-impl Run {
+impl SenderTask {
     async fn go(self, upto: u64) {
-        let retry_for = self.shared.node.config().events.retry_for;
-        let terms = Terms {
+        let retry_for = self.shared.webhooks.config.events.retry_for;
+        let settings = SenderSettings {
             subscription: self.subscription.name.clone(),
             wanted: self.subscription.wanted.clone(),
             batch: self.subscription.batch,
             retry_for,
             ack_batch_size: ACK_BATCH_SIZE,
         };
-        let mut webhook_sender = WebhookSender::new(terms, upto);
+        let mut webhook_sender = WebhookSender::new(settings, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
         loop {
@@ -249,7 +285,7 @@ impl Run {
     }
 
     fn now(&self) -> Duration {
-        self.shared.node.platform().clock.monotonic()
+        self.shared.webhooks.platform.clock.monotonic()
     }
 
     async fn read(&self, webhook_sender: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {

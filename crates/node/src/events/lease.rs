@@ -10,11 +10,12 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::feed::Lifecycle;
-use engine::partition::feed::command::{LeaseCursor, LeaseEvent, TellOfLease};
+use engine::partition::feed::command::{AppendLeaseEvents, LeaseCursor, LeaseEvent};
 use partition::messages::Unavailable;
 
 use super::sender::RETRY;
-use crate::{Hub, Node};
+use crate::Hub;
+use crate::events::Webhooks;
 
 /// The partition whose feed holds lease events.
 pub(super) const LEASE_FEED_PARTITION: PartitionId = PartitionId(0);
@@ -22,11 +23,11 @@ pub(super) const LEASE_FEED_PARTITION: PartitionId = PartitionId(0);
 const REFUSED_ATTEMPTS: u32 = 4;
 
 /// Appends lease events after position `reported`, until cancelled.
-pub(super) async fn publish_events(node: &Node, hub: &Hub, mut reported: Option<LeaseCursor>) {
+pub(super) async fn publish_events(webhooks: &Webhooks, hub: &Hub, mut reported: Option<LeaseCursor>) {
     let mut moved = hub.lease();
     let mut failures = 0;
     loop {
-        match publish_once(node, hub, reported).await {
+        match publish_once(webhooks, hub, reported).await {
             Ok(now) if now == reported => {
                 failures = 0;
                 if moved.changed().await.is_err() {
@@ -45,7 +46,7 @@ pub(super) async fn publish_events(node: &Node, hub: &Hub, mut reported: Option<
 
 /// Appends new lease events and returns the feed's lease position.
 async fn publish_once(
-    node: &Node,
+    webhooks: &Webhooks,
     hub: &Hub,
     after: Option<LeaseCursor>,
 ) -> Result<Option<LeaseCursor>, Unavailable> {
@@ -53,9 +54,9 @@ async fn publish_once(
     if current.is_none_or(|lease| lease_events_since(&lease, &[], after).is_none()) {
         return Ok(after);
     }
-    let (lease, changes) = node.catalog().lease_and_changes(hub.id()).await?;
+    let (lease, changes) = webhooks.catalog.lease_and_changes(hub.id()).await?;
     let Some((upto, events)) = lease_events_since(&lease, &changes, after) else { return Ok(after) };
-    let command = Command::TellOfLease(TellOfLease { after, upto, events });
+    let command = Command::AppendLeaseEvents(AppendLeaseEvents { after, upto, events });
     match hub.submit_to_partition(LEASE_FEED_PARTITION, command).await? {
         Reply::Done => Ok(Some(upto)),
         // Already appended by another request.
@@ -88,8 +89,8 @@ pub(super) async fn append(hub: &Hub, event: LeaseEvent) -> bool {
             return false;
         }
         if let Some(place) = status.lease {
-            let command = TellOfLease { after: Some(place), upto: place, events: vec![event.clone()] };
-            match hub.submit_to_partition(LEASE_FEED_PARTITION, Command::TellOfLease(command)).await {
+            let command = AppendLeaseEvents { after: Some(place), upto: place, events: vec![event.clone()] };
+            match hub.submit_to_partition(LEASE_FEED_PARTITION, Command::AppendLeaseEvents(command)).await {
                 Ok(Reply::Unchanged) => {}
                 // The outcome is unknown, and a retry could append a duplicate.
                 Ok(_) | Err(_) => return true,

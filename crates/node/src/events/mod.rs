@@ -14,4 +14,30 @@ mod outages;
 mod receiver;
 pub mod sender;
 
-pub use delivery::spawn;
+use std::sync::Arc;
+
+use peers::gateway::Gateway;
+use runtime::config::Config;
+use runtime::tasks::Supervisor;
+
+pub(crate) use self::delivery::spawn;
+use crate::Platform;
+use crate::catalog::CatalogClient;
+use crate::catalog::layout::LayoutReader;
+use crate::cluster::outages::OutageDetector;
+use crate::hub::registry::HubRegistry;
+use crate::time::TrustedTime;
+
+/// The tasks that post events.
+#[derive(Debug)]
+pub(crate) struct Webhooks {
+    pub(crate) config: Arc<Config>,
+    pub(crate) platform: Platform,
+    pub(crate) tasks: Supervisor,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) layouts: Arc<LayoutReader>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
+    pub(crate) outage_detector: Arc<OutageDetector>,
+}

@@ -6,19 +6,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use engine::catalog::CATALOG;
+use engine::catalog::{CATALOG, Webhook};
 use engine::id::{HubId, NodeId};
 use engine::time::Timestamp;
 use runtime::config::Subscription;
 use runtime::observe::{codes, rfc3339};
+use runtime::tasks::{Supervisor, TaskSet};
 use runtime::webhook::cluster::{ClusterEvent, Notification};
-use runtime::webhook::post::{Connections, Outcome};
+use runtime::webhook::post::Outcome;
 use serde_json::json;
 
-use super::receiver::Receiver;
+use super::receiver::{Clients, Receiver};
 use super::sender::RETRY;
-use crate::Node;
 use crate::cluster::outages::{Outages, by_hub};
+use crate::events::Webhooks;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
@@ -29,17 +30,52 @@ enum Subject {
 /// The affected partitions, if any, and the onset.
 type Outage = (Vec<u32>, Timestamp);
 
+/// Runs a task for each subscription of the node or of an open hub that asks for these events.
+pub(super) fn spawn(webhooks: &Arc<Webhooks>, clients: &Arc<Clients>, tasks: &Supervisor) {
+    let context = (Arc::clone(webhooks), Arc::clone(clients), tasks.clone());
+    tasks.spawn("cluster events", &context, |(webhooks, clients, tasks), _| async move {
+        let (mut running, mut changes) = (TaskSet::new(&tasks), webhooks.hub_registry.changes());
+        loop {
+            let wanted = subscriptions(&webhooks);
+            running.sync(wanted.keys().cloned(), |key, tasks| {
+                let context = (Arc::clone(&webhooks), wanted[key].clone(), Arc::clone(&clients));
+                let name = format!("cluster events for {}/{}", key.0, key.1);
+                tasks.spawn(name, &context, |(webhooks, subscription, clients), _| {
+                    announce(webhooks, subscription, clients)
+                });
+            });
+            let _open = changes.changed().await;
+        }
+    });
+}
+
+/// By hub, name and, for a hub's own subscription, definition.
+fn subscriptions(webhooks: &Webhooks) -> BTreeMap<(String, String, Option<Webhook>), Subscription> {
+    let of_node = webhooks.config.events.cluster_subscriptions.iter();
+    let mut all =
+        BTreeMap::from_iter(of_node.map(|it| ((it.hub.clone(), it.name.clone(), None), it.clone())));
+    for hub in webhooks.hub_registry.list() {
+        for (name, webhook) in hub.own_subscriptions().webhooks {
+            all.remove(&(hub.name().to_owned(), name.clone(), None));
+            let parsed =
+                Subscription::of_hub(hub.name(), &name, &webhook).ok().filter(|it| !it.cluster.is_empty());
+            all.extend(parsed.map(|it| ((it.hub.clone(), name, Some(webhook)), it)));
+        }
+    }
+    all
+}
+
 /// Posts one subscription's events in order, until cancelled.
-pub(super) async fn announce(node: Arc<Node>, subscription: Subscription, connections: Connections) {
-    let receiver = Receiver::new(&node, &subscription, &connections);
-    let (mut outages, mut announced) = (node.outages(), BTreeMap::new());
+async fn announce(webhooks: Arc<Webhooks>, subscription: Subscription, clients: Arc<Clients>) {
+    let receiver = Receiver::new(&webhooks, &subscription, &clients);
+    let (mut outages, mut announced) = (webhooks.outage_detector.subscribe(), BTreeMap::new());
     loop {
         let change = next_change(&outages.borrow_and_update(), &mut announced);
         if let Some((event, subject, outage)) = change {
             if subscription.cluster.contains(&event)
-                && let Some(notification) = notification(&node, event, subject, &outage)
+                && let Some(notification) = notification(&webhooks, event, subject, &outage)
             {
-                deliver(&node, &subscription, &receiver, &notification).await;
+                deliver(&webhooks, &subscription, &receiver, &notification).await;
             }
         } else if outages.changed().await.is_err() {
             return;
@@ -52,7 +88,8 @@ fn next_change(
     outages: &Outages,
     announced: &mut BTreeMap<Subject, Outage>,
 ) -> Option<(ClusterEvent, Subject, Outage)> {
-    let nodes = outages.nodes.iter().map(|(node, since)| (Subject::Node(*node), (Vec::new(), *since)));
+    let nodes =
+        outages.nodes.iter().map(|(webhooks, since)| (Subject::Node(*webhooks), (Vec::new(), *since)));
     let hubs = by_hub(&outages.quorums).into_iter().map(|(hub, outage)| (Subject::Quorum(hub), outage));
     let current: BTreeMap<_, _> = nodes.chain(hubs).collect();
     let events = |subject| match subject {
@@ -72,12 +109,12 @@ fn next_change(
 
 /// `None` if the outage ended because its node was removed or its hub deleted.
 fn notification(
-    node: &Node,
+    webhooks: &Webhooks,
     event: ClusterEvent,
     subject: Subject,
     (partitions, since): &Outage,
 ) -> Option<Notification> {
-    let layout = node.layout_last_known();
+    let layout = webhooks.layouts.last_accepted();
     let (subject, mut data) = match subject {
         Subject::Node(id) => {
             let it = layout.node(id)?;
@@ -91,15 +128,20 @@ fn notification(
         }
     };
     data["since"] = rfc3339::format(since.seconds(), since.nanos()).into();
-    data["reported_by"] = layout.node(node.gateway().me()).map(|me| me.name.clone()).into();
-    let id = format!("cluster-{:016x}", node.platform().entropy.next_u64());
-    Some(Notification { id, event, subject, time: rfc3339::since_1970(node.clock().wall()), data })
+    data["reported_by"] = layout.node(webhooks.gateway.me()).map(|me| me.name.clone()).into();
+    let id = format!("cluster-{:016x}", webhooks.platform.entropy.next_u64());
+    Some(Notification { id, event, subject, time: rfc3339::since_1970(webhooks.time.clock().wall()), data })
 }
 
-async fn deliver(node: &Node, subscription: &Subscription, receiver: &Receiver, event: &Notification) {
-    let (settings, clock) = (&node.config().events, &node.platform().clock);
+async fn deliver(
+    webhooks: &Webhooks,
+    subscription: &Subscription,
+    receiver: &Receiver,
+    event: &Notification,
+) {
+    let (settings, clock) = (&webhooks.config.events, &webhooks.platform.clock);
     let deadline = clock.monotonic() + settings.retry_for;
-    let task = node.tasks().reporter(&format!("webhook {}", subscription.name));
+    let task = webhooks.tasks.reporter(&format!("webhook {}", subscription.name));
     loop {
         let outcome = loop {
             match receiver.post(event.id.clone(), event.body(subscription.format, subscription.batch)).await {

@@ -24,7 +24,7 @@ const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(1);
 
 /// A subscription's delivery settings.
 #[derive(Debug, Clone)]
-pub struct Terms {
+pub struct SenderSettings {
     pub subscription: String,
     /// Event types to deliver; empty means all.
     pub wanted: Vec<Lifecycle>,
@@ -70,7 +70,7 @@ struct Batch {
 /// A subscription's delivery progress through one partition's feed.
 #[derive(Debug)]
 pub struct WebhookSender {
-    terms: Terms,
+    settings: SenderSettings,
     /// The last settled event.
     settled: u64,
     acknowledged: u64,
@@ -113,9 +113,9 @@ impl PollState {
 
 impl WebhookSender {
     /// Resumes after the last acknowledged event.
-    pub fn new(terms: Terms, acknowledged: u64) -> Self {
+    pub fn new(settings: SenderSettings, acknowledged: u64) -> Self {
         Self {
-            terms,
+            settings,
             settled: acknowledged,
             acknowledged,
             owes_since: Duration::ZERO,
@@ -139,7 +139,7 @@ impl WebhookSender {
             return Step::Pause(self.pause_until - now);
         }
         let is_late = self.owed() > 0 && now >= self.owes_since + ACKNOWLEDGED_WITHIN;
-        if is_late || self.owed() >= self.terms.ack_batch_size {
+        if is_late || self.owed() >= self.settings.ack_batch_size {
             self.owes_since = now;
             return self.acknowledgement();
         }
@@ -182,7 +182,7 @@ impl WebhookSender {
 
     fn acknowledgement(&self) -> Step {
         Step::Acknowledge(AcknowledgeFeed {
-            subscription: self.terms.subscription.clone(),
+            subscription: self.settings.subscription.clone(),
             upto: self.settled,
             dead: self.dead.clone(),
             delivered: self.delivered.clone(),
@@ -193,9 +193,11 @@ impl WebhookSender {
     fn take(&mut self, now: Duration) -> Option<Batch> {
         let mut events = Vec::new();
         let is_unbatched = self.read.front().is_some_and(|event| event.number <= self.unbatched_until);
-        let events_max = if is_unbatched { 1 } else { self.terms.batch.max(1) };
+        let events_max = if is_unbatched { 1 } else { self.settings.batch.max(1) };
         while let Some(event) = self.read.front() {
-            let is_wanted = self.terms.wanted.is_empty() || self.terms.wanted.contains(&event.what);
+            let SenderSettings { subscription, wanted, .. } = &self.settings;
+            let is_wanted = (wanted.is_empty() || wanted.contains(&event.what))
+                && event.carried.as_ref().is_none_or(|it| it.awaited_by.contains(subscription));
             if !is_wanted && events.is_empty() {
                 self.settled = event.number;
             }
@@ -210,7 +212,7 @@ impl WebhookSender {
     /// Takes newly read events. An empty list means that the sender has caught up.
     pub fn on_read(&mut self, events: Vec<LifecycleEvent>) {
         self.for_events = self.for_events.after(!events.is_empty());
-        self.letters_turn = events.len().div_ceil(self.terms.batch.max(1));
+        self.letters_turn = events.len().div_ceil(self.settings.batch.max(1));
         self.read.extend(events);
     }
 
@@ -241,7 +243,7 @@ impl WebhookSender {
             Outcome::Refused(why) => self.settle(&batch, Some(&why)),
             // A dead letter gets one attempt per resend request.
             Outcome::Failed(why) if batch.is_letter => self.settle(&batch, Some(&why)),
-            Outcome::Failed(why) if now.saturating_sub(batch.since) >= self.terms.retry_for => {
+            Outcome::Failed(why) if now.saturating_sub(batch.since) >= self.settings.retry_for => {
                 self.settle(&batch, Some(&why));
             }
             Outcome::Failed(_) => {
@@ -306,6 +308,7 @@ mod tests {
             version: None,
             reason: String::new(),
             lease: None,
+            carried: None,
         }
     }
 
@@ -313,7 +316,7 @@ mod tests {
         let wanted = vec![Lifecycle::Started, Lifecycle::Completed];
         let subscription = "mail".to_owned();
         let retry_for = Duration::from_secs(100);
-        WebhookSender::new(Terms { subscription, wanted, batch, retry_for, ack_batch_size: 64 }, 4)
+        WebhookSender::new(SenderSettings { subscription, wanted, batch, retry_for, ack_batch_size: 64 }, 4)
     }
 
     fn posted(step: Step) -> Vec<u64> {

@@ -3,9 +3,7 @@
 //! Callers first check that the cluster version has collections.
 
 use engine::id::PartitionId;
-use engine::partition::collections::{
-    ACTIVE_PROCESS, COLLECTIONS_SINCE, ReadResult, Selection, Transact, Verdict,
-};
+use engine::partition::collections::{ACTIVE_PROCESS, ReadResult, Selection, Transact, Verdict};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::singletons::Singleton;
@@ -21,9 +19,6 @@ impl Hub {
         partition: PartitionId,
         selection: Selection,
     ) -> Result<ReadResult, Unavailable> {
-        if self.cluster_version() < COLLECTIONS_SINCE {
-            return Ok(ReadResult::default());
-        }
         Ok(*self.query(partition, query::Collections(Box::new(selection.into()))).await?)
     }
 

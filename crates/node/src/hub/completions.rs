@@ -10,11 +10,11 @@ use engine::id::InstanceId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::payload;
+use partition::batching::is_batchable;
 use partition::dispatch::{CommandSpan, Token};
-use partition::joining::joins;
 use partition::messages::{Outcome, Request, Unavailable};
+use peers::gateway::work::ResultsInFlight;
 use peers::route::Answered;
-use peers::work::ResultsInFlight;
 
 use super::request_counts::Counted;
 use crate::hub::Hub;
@@ -35,9 +35,9 @@ impl TryFrom<Box<Command>> for SmallResult {
     type Error = Box<Command>;
 
     fn try_from(mut command: Box<Command>) -> Result<Self, Box<Command>> {
-        let mut is_small = joins(&command);
+        let mut is_small = is_batchable(&command);
         // Text that could pass for a reference must be uploaded, however short it is.
-        payload::visit_texts(&mut command, &mut |text| is_small = is_small && !payload::has_mark(text));
+        command.visit_texts(&mut |text| is_small = is_small && !payload::has_mark(text));
         if !is_small {
             return Err(command);
         }
@@ -66,8 +66,14 @@ impl Hub {
         debug_assert!(
             tokens.len() == results.len() && tokens.iter().all(|it| it.partition == first.partition)
         );
+        let packs = self.payload_thresholds().packs;
         let (requests, observed): (Vec<_>, Vec<_>) = std::iter::zip(results, tokens)
-            .map(|(result, token)| (result.request, (result.counted, self.result_span(token))))
+            .map(|(mut result, token)| {
+                if packs && let Request::Partition(command) = &mut *result.request {
+                    command.visit_texts(&mut payload::packed::pack);
+                }
+                (result.request, (result.counted, self.result_span(token)))
+            })
             .unzip();
         let mut answering = Answering::begin(self, tokens);
         let outcomes = match self.member(first.partition) {

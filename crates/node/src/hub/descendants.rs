@@ -10,7 +10,7 @@ use engine::partition::view::Child;
 use futures_util::future::{BoxFuture, join_all};
 
 use crate::Hub;
-use crate::queued::QueueRequest;
+use crate::hub::queue_request::QueueRequest;
 
 /// Children that are read concurrently.
 const PAGE: usize = 32;

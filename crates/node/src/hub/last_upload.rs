@@ -2,25 +2,20 @@
 //!
 //! The partition leaders upload as usual. Barriers make them start now, check the store, and repair what it has lost.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::HubView;
-use engine::catalog::backup::RegisterRow;
 use engine::id::PartitionId;
-use engine::partition::maintenance::{Barrier, FROZEN_DELETING, FROZEN_RESTORED, Operation};
+use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation};
 use futures_util::future::{BoxFuture, join_all};
 use partition::core::Partition;
 use partition::maintenance::MaintenanceStatus;
 use runtime::observe::codes;
 use tokio::time::{sleep, timeout};
 
-use crate::{Hub, HubError, Node};
+use crate::Hub;
+use crate::error::IncompleteBackup;
 
-/// How long a command waits for the upload.
-const COMMAND_WAIT: Duration = Duration::from_secs(30);
-/// The same if it proceeds in any case.
-const WAIVED_WAIT: Duration = Duration::from_secs(5);
 /// How long a quorum read may take. It covers an election.
 pub const STATUS_WAIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
@@ -33,49 +28,6 @@ pub enum Occasion {
     /// This node stops. It may lack a quorum, so it answers only for its own replicas, and writes a barrier only if
     /// they have something to upload. The caller checks that the store still has the rest.
     Stop,
-}
-
-/// How a command's last upload has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LastUpload {
-    /// The command ends no uploads.
-    Unnecessary,
-    /// The store has every write that was acknowledged before the step began.
-    Done,
-    /// It has failed for this reason, and the operator accepts that.
-    Waived(String),
-}
-
-impl LastUpload {
-    /// What the backup may lack.
-    pub fn warning(self) -> Option<String> {
-        match self {
-            Self::Waived(why) => Some(why),
-            Self::Unnecessary | Self::Done => None,
-        }
-    }
-}
-
-/// What a backup lacks after a failed last upload, and why.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the backup of task hub {hub:?} in {url} {lacks}: {cause}")]
-pub struct IncompleteBackup {
-    hub: String,
-    url: String,
-    lacks: String,
-    cause: String,
-}
-
-impl IncompleteBackup {
-    /// Everything was uploaded once, but the store does not show that it still has it.
-    pub fn unconfirmed(view: &HubView, cause: String) -> Self {
-        Self {
-            hub: view.name.clone(),
-            url: view.backup.url.clone(),
-            lacks: "may lack writes".to_owned(),
-            cause,
-        }
-    }
 }
 
 fn has_snapshot(view: &HubView, status: &MaintenanceStatus) -> bool {
@@ -189,105 +141,5 @@ impl Hub {
             }
         }
         Ok(())
-    }
-}
-
-/// Keeps a hub frozen from its last upload until its deletion has failed, or its store has recorded an undeletion.
-#[derive(Debug, Default)]
-#[must_use]
-pub struct DeletionFreeze(Option<Arc<Hub>>);
-
-impl DeletionFreeze {
-    /// Thaws the hub, unless the deletion has given up its register: another cluster may then take over at once.
-    pub async fn end(mut self, node: &Node) {
-        let Some(hub) = self.0.take() else { return };
-        let has_given_up = |it: &RegisterRow| it.hub == hub.id().0 && it.head.is_some();
-        if node.catalog.backups().await.is_ok_and(|it| !it.registers.iter().any(has_given_up)) {
-            thaw(hub).await;
-        }
-    }
-}
-
-impl Drop for DeletionFreeze {
-    fn drop(&mut self) {
-        if let (Some(hub), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
-            runtime.spawn(thaw(hub));
-        }
-    }
-}
-
-async fn thaw(hub: Arc<Hub>) {
-    drop(timeout(STATUS_WAIT, hub.maintain_all(&Operation::Thaw(FROZEN_DELETING.to_owned()))).await);
-}
-
-impl Node {
-    /// Uploads the rest of a hub's log before its backup is moved or disabled.
-    pub fn upload_before_change<'a>(
-        &'a self,
-        name: &'a str,
-        allow_incomplete: bool,
-    ) -> BoxFuture<'a, Result<LastUpload, HubError>> {
-        Box::pin(async move {
-            // The catalog refuses to delete a linked hub or to disable its backup, and its link carries out a move.
-            let has_backup = |it: &HubView| {
-                it.deleted.is_none() && it.drill == 0 && it.backup.is_enabled() && it.backup.link.is_none()
-            };
-            if !self.catalog.hubs().await?.iter().any(|it| it.name == name && has_backup(it)) {
-                return Ok(LastUpload::Unnecessary);
-            }
-            let within = if allow_incomplete { WAIVED_WAIT } else { COMMAND_WAIT };
-            let upload = async {
-                let (view, hub) = self.current_hub(name).await?;
-                hub.upload_rest(&view, within, Occasion::Command).await?;
-                Ok::<_, HubError>(LastUpload::Done)
-            };
-            match upload.await {
-                Err(why) if allow_incomplete => {
-                    tracing::warn!(code = codes::BACKUP_INCOMPLETE.id, %why, "a backup ends incomplete");
-                    Ok(LastUpload::Waived(why.to_string()))
-                }
-                outcome => outcome,
-            }
-        })
-    }
-
-    /// Uploads the rest of a hub's log before its deletion. The hub is then frozen, and uploads what it has accepted
-    /// meanwhile. The first pass keeps a store that is down from stopping the hub.
-    pub fn upload_before_deletion<'a>(
-        &'a self,
-        name: &'a str,
-        allow_incomplete: bool,
-    ) -> BoxFuture<'a, Result<(LastUpload, DeletionFreeze), HubError>> {
-        Box::pin(async move {
-            let first = self.upload_before_change(name, allow_incomplete).await?;
-            if first == LastUpload::Unnecessary {
-                return Ok((first, DeletionFreeze::default()));
-            }
-            let (_, hub) = self.current_hub(name).await?;
-            let freeze = DeletionFreeze(Some(Arc::clone(&hub)));
-            let operation = Operation::Freeze(FROZEN_DELETING.to_owned());
-            if first != LastUpload::Done {
-                // The hub may lack a quorum.
-                drop(timeout(STATUS_WAIT, hub.maintain_all(&operation)).await);
-                return Ok((first, freeze));
-            }
-            hub.maintain_all(&operation).await?;
-            Ok((self.upload_before_change(name, allow_incomplete).await?, freeze))
-        })
-    }
-
-    /// [`Self::delete_hub`] after [`Self::upload_before_deletion`].
-    pub fn upload_and_delete_hub<'a>(
-        self: &'a Arc<Self>,
-        name: &'a str,
-        allow_incomplete: bool,
-        by: &'a str,
-    ) -> BoxFuture<'a, Result<LastUpload, HubError>> {
-        Box::pin(async move {
-            let (upload, freeze) = self.upload_before_deletion(name, allow_incomplete).await?;
-            let deleted = self.delete_hub(name, by).await;
-            freeze.end(self).await;
-            deleted.map(|()| upload)
-        })
     }
 }

@@ -1,21 +1,19 @@
-//! Changes a hub's limits, and refuses inputs, events and signals that exceed its workers' size limit.
+//! Reads a hub's policies, and refuses inputs, events and signals that exceed its workers' size limit.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
-use engine::catalog::{self, HubLimits, HubView, IdReuse, SetLimits};
+use engine::catalog::{HubLimits, IdReuse};
 use engine::id::InstanceId;
-use engine::partition::command::{Command, HOLDING_SINCE};
+use engine::partition::command::Command;
 use futures_util::future::BoxFuture;
 use partition::dispatch::{HEADROOM_BYTES, ITEM_BYTES_MIN, SizeCheck, WorkerCoverage};
 use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
-use runtime::config::IdReusePolicy;
+use runtime::config::{Config, IdReusePolicy};
 
-use crate::catalog::access::audited;
-use crate::hubs::to_its_end;
-use crate::{Hub, HubError, Node};
+use crate::Hub;
 
 /// Smaller requests are not checked, because the check costs a query.
 const CHECKED_BYTES_MIN: usize = 16 << 10;
@@ -39,7 +37,8 @@ impl Addition {
             return (bytes + HEADROOM_BYTES > ITEM_BYTES_MIN as usize).then_some(Self::Input(bytes));
         }
         if let Command::RaiseEvent(event) = command {
-            return large(event.input.as_ref()?.len()).map(Self::Event);
+            let start = event.or_start.as_ref().and_then(|it| it.input.as_ref());
+            return large(event.input.iter().chain(start).map(String::len).sum()).map(Self::Event);
         }
         let Command::SignalEntity(signal) = command else { return None };
         large(signal.event.encoded_len()).map(Self::Signal)
@@ -49,7 +48,7 @@ impl Addition {
 impl Hub {
     /// The cluster version that this node knows to be agreed.
     pub fn cluster_version(&self) -> u32 {
-        self.gateway.agreed().cluster_version()
+        self.gateway.cluster_version().get()
     }
 
     /// Whether non-determinism holds an instance instead of failing it.
@@ -61,6 +60,16 @@ impl Hub {
     /// hub's own policy can forbid it.
     pub fn lets_entities_replace(&self) -> bool {
         self.limits.lock().unwrap_or_else(PoisonError::into_inner).id_reuse() != IdReuse::Reject
+    }
+
+    /// The hub's own id reuse policy, or else this node's setting.
+    pub fn id_reuse_policy(&self, config: &Config) -> IdReusePolicy {
+        let policy = self.limits.lock().unwrap_or_else(PoisonError::into_inner).id_reuse();
+        match policy {
+            IdReuse::Inherit => config.hubs.id_reuse_policy,
+            IdReuse::Reject => IdReusePolicy::Reject,
+            IdReuse::ReplaceFinished => IdReusePolicy::ReplaceFinished,
+        }
     }
 
     /// The sizes of an instance or entity and its workers' limits, if its partition answers in time.
@@ -97,49 +106,7 @@ impl Hub {
     }
 }
 
-impl Node {
-    /// The limits of a new hub. It holds instances by default, once all nodes can.
-    pub async fn first_limits(&self, holds: Option<bool>) -> Result<Option<HubLimits>, HubError> {
-        let holds = match holds {
-            Some(holds) => holds,
-            None => self.catalog.has_cluster_version(HOLDING_SINCE).await?,
-        };
-        Ok(holds.then(|| HubLimits { version: 1, holds, ..HubLimits::default() }))
-    }
-
-    /// Changes a hub's limits. They apply on this node at once, and on others when they read the catalog.
-    pub async fn set_limits(self: &Arc<Self>, command: SetLimits, by: &str) -> Result<HubView, HubError> {
-        let (node, name) = (Arc::clone(self), command.hub.clone());
-        let command = audited(by, catalog::Command::SetLimits(command));
-        to_its_end(async move {
-            let (catalog::Reply::Done(view) | catalog::Reply::Unchanged(view)) =
-                node.catalog().change_hub(&name, command).await?
-            else {
-                return Err(Unavailable::Unknown.into());
-            };
-            node.apply_limits(&view);
-            Ok(view)
-        })
-        .await
-    }
-
-    /// The hub's own id reuse policy, or else this node's setting.
-    pub fn id_reuse_policy(&self, hub: &Hub) -> IdReusePolicy {
-        let policy = hub.limits.lock().unwrap_or_else(PoisonError::into_inner).id_reuse();
-        match policy {
-            IdReuse::Inherit => self.config.hubs.id_reuse_policy,
-            IdReuse::Reject => IdReusePolicy::Reject,
-            IdReuse::ReplaceFinished => IdReusePolicy::ReplaceFinished,
-        }
-    }
-
-    pub(crate) fn apply_limits(&self, view: &HubView) {
-        if let Some(hub) = self.hub_here(view.id).filter(|_| view.limits.version > 0) {
-            hub.dispatch().set_limits(&view.limits);
-            let mut limits = hub.limits.lock().unwrap_or_else(PoisonError::into_inner);
-            if view.limits.version > limits.version {
-                limits.clone_from(&view.limits);
-            }
-        }
-    }
+/// The limits of a new hub, which has none unless it holds instances.
+pub fn first_limits(holds: bool) -> Option<HubLimits> {
+    holds.then(|| HubLimits { version: 1, holds, ..HubLimits::default() })
 }

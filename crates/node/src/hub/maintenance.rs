@@ -1,11 +1,8 @@
 //! Reads and changes the maintenance state of partitions.
 
-use std::sync::Arc;
-
-use engine::catalog::HubView;
-use engine::catalog::backup::{BACKUP_SINCE, Origin};
+use engine::catalog::backup::Origin;
 use engine::id::{Lineage, PartitionId};
-use engine::partition::maintenance::{Cursors, Operation, ParkedId, ParkedMessage};
+use engine::partition::maintenance::{BackupConfig, Cursors, Operation, ParkedId, ParkedMessage};
 use engine::partition::relations::Fact;
 use futures_util::future::{join_all, try_join_all};
 use partition::core::Partition;
@@ -14,7 +11,7 @@ use partition::messages::Unavailable;
 use partition::query;
 use tokio::sync::watch;
 
-use crate::{Hub, HubError, Node};
+use crate::Hub;
 
 impl Hub {
     /// The lineage that its partitions were created with.
@@ -29,15 +26,22 @@ impl Hub {
 
     /// A partition's freezes and archive progress, by a quorum read.
     pub async fn maintenance(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
-        if self.cluster_version() < BACKUP_SINCE {
-            return Ok(MaintenanceStatus::default());
-        }
         Ok(*self.query(partition, query::Maintenance).await?)
     }
 
     /// [`Self::maintenance`] of every partition, in order.
     pub async fn maintenance_of_all(&self) -> Result<Vec<MaintenanceStatus>, Unavailable> {
         try_join_all(self.partition_ids().map(|partition| self.maintenance(partition))).await
+    }
+
+    /// Sends a newer configuration to the partitions if they upload to its archive. It never starts an archive.
+    pub(crate) async fn update_backup(&self, config: &BackupConfig) -> Result<(), Unavailable> {
+        let is_outdated =
+            |it: &BackupConfig| it.archive == config.archive && it.generation < config.generation;
+        if self.maintenance_of_all().await?.iter().any(|it| is_outdated(&it.state.config)) {
+            self.maintain_all(&Operation::Configure(config.clone())).await?;
+        }
+        Ok(())
     }
 
     /// The cursors of a partition's message channels.
@@ -86,23 +90,5 @@ impl Hub {
     ) -> Result<T, Unavailable> {
         let address = self.member(partition)?.local().ok_or(Unavailable::NotLeading)?;
         address.visit(visit).await.map_err(|_| Unavailable::NotLeading)
-    }
-}
-
-impl Node {
-    /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.
-    pub async fn current_hub(&self, name: &str) -> Result<(HubView, Arc<Hub>), HubError> {
-        let _guard = self.hub_sync.read().await;
-        match self.catalog.unless_older(self.catalog.hubs()).await?.into_iter().find(|hub| hub.name == name) {
-            Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
-            Some(view) => self.open_hub(&view).await.map(|hub| (view, hub)),
-            None => Err(Box::pin(self.missing_hub(name)).await),
-        }
-    }
-
-    /// Makes every node open and close its hubs as the catalog now lists them.
-    pub fn refresh_hubs(&self) {
-        self.catalog.announce_change();
-        self.catalog.hub_sync_needed.notify_one();
     }
 }

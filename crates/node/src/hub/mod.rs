@@ -3,24 +3,29 @@
 //! All client operations on instances pass through here. The instance id selects the partition,
 //! which replies after commit.
 
-pub mod blocked;
+mod activities;
+mod backlog;
 pub(crate) mod collections;
 pub(crate) mod completions;
 pub(crate) mod descendants;
+mod entity_calls;
 pub(crate) mod feeds;
 pub mod last_upload;
 pub(crate) mod limits;
 pub(crate) mod locks;
 pub(crate) mod maintenance;
 pub(crate) mod purges;
+pub mod queue_request;
+pub mod registry;
 pub(crate) mod request_counts;
 pub(crate) mod reruns;
 pub(crate) mod schedules;
 pub(crate) mod search;
+mod settings;
+pub(crate) mod tasks;
+pub mod tick_problems;
 pub(crate) mod trend;
-pub(crate) mod uploads;
-pub mod work_reports;
-pub mod workers;
+pub mod unknown_writes;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,6 +39,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use partition::dispatch::{Dispatch, Kind, OtherAppWorkers, Worker};
 use partition::executor::HubLinks;
+use partition::link_gate::LinkGate;
 use partition::mailbox::Admission;
 use partition::messages::{Query, QueryResult, Request, Unavailable};
 use partition::payloads;
@@ -42,22 +48,21 @@ use partition::replica::stale_reads::StaleReads;
 use partition::watch::{Until, Watch, Watchers};
 use peers::bulk::Bulk;
 use peers::gateway::Gateway;
+use peers::gateway::work::Items;
 use peers::hold;
 use peers::route::{Answered, Route};
 use peers::served_hub::ServedHub;
-use peers::work::Items;
-use runtime::observe::codes;
 use runtime::observe::metrics::HubMetrics;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use self::limits::Addition;
+use self::queue_request::QueueRequest;
+use self::request_counts::Counted;
 pub use self::search::NewestPage;
-use super::Member;
-use crate::hub::limits::Addition;
-use crate::hub::request_counts::Counted;
-use crate::leases::unknown_writes::{InFlightWrite, UnknownWrites};
-use crate::queued::QueueRequest;
-use crate::replicas::budget::{DiskBudget, brings_work};
-use crate::replicas::volatile::VolatileStorage;
+use self::unknown_writes::{InFlightWrite, UnknownWrites};
+use crate::group::GroupHandle;
+use crate::node_storage::budget::{DiskBudget, brings_work};
+use crate::node_storage::volatile::VolatileStorage;
 
 /// A task hub that is open on this node.
 #[derive(Debug)]
@@ -65,7 +70,9 @@ pub struct Hub {
     pub(super) id: HubId,
     pub(super) name: String,
     pub(super) key: [u8; 32],
-    pub(super) partitions: Vec<Member>,
+    pub(super) partitions: Vec<GroupHandle>,
+    pub(super) key_partitions: u32,
+    pub(super) transferred_as: Option<u32>,
     pub(super) links: Arc<HubLinks>,
     pub(super) admission: Admission,
     pub(super) served: Arc<ServedHub>,
@@ -78,26 +85,30 @@ pub struct Hub {
     /// The remaining bytes of [`FILTERS_BYTES_MAX`].
     pub(super) filter_budget: Arc<Semaphore>,
     pub(super) trend: tokio::sync::Mutex<trend::Recorder>,
-    pub(super) tick_problems: crate::schedules::problems::TickProblems,
+    pub(super) tick_problems: tick_problems::TickProblems,
     pub(crate) webhook_failures: feeds::WebhookFailures,
+    /// On the catalog leader, what keeps the hub from failing back.
+    pub(crate) failback_gate: std::sync::Mutex<Option<engine::catalog::Gate>>,
     /// The newest limits and policies that this node has read.
     pub(super) limits: std::sync::Mutex<engine::catalog::HubLimits>,
+    /// Notified after each change of `limits`.
+    pub(super) limit_changes: watch::Sender<()>,
 }
 
 /// Memory for worker filters, per hub and node: enough for 10,000 workers with 100 functions each.
 pub(super) const FILTERS_BYTES_MAX: usize = 128 << 20;
 
 /// A write whose outcome is unknown if this guard is dropped, including by the caller's deadline.
-struct Open<'a> {
+struct WriteGuard<'a> {
     hub: &'a Hub,
     instance: &'a InstanceId,
-    begun: Option<InFlightWrite>,
+    in_flight: Option<InFlightWrite>,
 }
 
-impl Drop for Open<'_> {
+impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
-        if let Some(begun) = self.begun.take() {
-            self.hub.unknown_writes().note(begun, self.instance);
+        if let Some(in_flight) = self.in_flight.take() {
+            self.hub.unknown_writes().note(in_flight, self.instance);
         }
     }
 }
@@ -133,6 +144,16 @@ impl Hub {
         u32::try_from(self.partitions.len()).unwrap_or(u32::MAX)
     }
 
+    /// Its id, if an import or a resize has filled it. The cursors of the hub that had its name do not apply to it.
+    pub fn transferred_as(&self) -> Option<u32> {
+        self.transferred_as
+    }
+
+    /// The partition of the collections that have this partition key.
+    pub fn partition_of_key(&self, key: &InstanceId) -> PartitionId {
+        key.partition(self.key_partitions)
+    }
+
     /// Its counters; gauges among them are set by [`Self::measure`].
     pub fn metrics(&self) -> &HubMetrics {
         &self.links.metrics
@@ -145,6 +166,9 @@ impl Hub {
         metrics.workers.set(gauge(load.workers));
         metrics.turns_waiting.set(gauge(load.waiting.turns));
         metrics.activities_waiting.set(gauge(load.waiting.activities));
+        metrics
+            .activities_awaiting_backup
+            .set(gauge(self.dispatch().backup_wait().map_or(0, |it| it.activities)));
         let queues = self.dispatch().queues();
         let untaken = |kind: Kind| -> usize {
             queues.iter().filter(|queue| !queue.taken && queue.kind == kind).map(|queue| queue.waiting).sum()
@@ -169,7 +193,9 @@ impl Hub {
         let waiting = [&it.turns_waiting, &it.activities_waiting, &it.batches_waiting];
         let untaken = [&it.turns_without_worker, &it.activities_without_worker, &it.batches_without_worker];
         let out = [&it.turns_in_flight, &it.activities_in_flight, &it.batches_in_flight];
-        for gauge in waiting.into_iter().chain(untaken).chain(out).chain([&it.workers]) {
+        for gauge in
+            waiting.into_iter().chain(untaken).chain(out).chain([&it.workers, &it.activities_awaiting_backup])
+        {
             gauge.set(0);
         }
     }
@@ -181,18 +207,9 @@ impl Hub {
 
     /// Applies the app lease that was read from the catalog.
     pub(super) fn owned_by(&self, lease: &Lease) {
-        self.dispatch().allow(&lease.policy);
+        self.dispatch().allow(&lease.policy, self.gateway.site());
         self.links.lease.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(lease);
-            let was_shared = known.as_ref().is_some_and(|known| known.is_every_sites());
-            if !was_shared && lease.is_every_sites() {
-                let code = codes::OWNED_BY_EVERY_SITE.id;
-                tracing::warn!(
-                    code,
-                    hub = self.name,
-                    "workers of different sites and apps are not isolated from each other"
-                );
-            }
             *known = Some(lease.clone());
             is_new
         });
@@ -213,6 +230,11 @@ impl Hub {
         Arc::clone(&self.filter_budget).try_acquire_many_owned(bytes).ok()
     }
 
+    /// Whether this node may serve the hub.
+    pub fn gate(&self) -> &LinkGate {
+        &self.links.gate
+    }
+
     /// Assigns work items to workers.
     pub fn dispatch(&self) -> &Dispatch {
         &self.links.dispatch
@@ -230,7 +252,7 @@ impl Hub {
             Box::pin(self.check_deliverable(instance, addition)).await?;
         }
         let span = self.dispatch().tracer().and_then(|tracer| tracer.request(instance, &command));
-        let mut open = Open { hub: self, instance, begun: self.begun(&command) };
+        let mut guard = WriteGuard { hub: self, instance, in_flight: self.in_flight(&command) };
         let outcome = match QueueRequest::now() {
             None => self.submit_now(instance, command).await,
             Some(queue_request) => Box::pin(queue_request.submit(self, instance, command)).await,
@@ -238,7 +260,7 @@ impl Hub {
         if let Some(span) = span {
             span.finish(outcome.as_ref());
         }
-        open.begun.take_if(|_| outcome != Err(Unavailable::Unknown));
+        guard.in_flight.take_if(|_| outcome != Err(Unavailable::Unknown));
         outcome
     }
 
@@ -262,13 +284,19 @@ impl Hub {
         if is_maintenance || self.gate().is_open() { Ok(reply) } else { Err(Unavailable::Unknown) }
     }
 
+    /// How values are prepared for this hub's partitions.
+    pub(super) fn payload_thresholds(&self) -> payloads::PayloadThresholds {
+        payloads::PayloadThresholds::default().at_version(self.cluster_version())
+    }
+
     pub(super) async fn submit_to_member(
         &self,
-        member: &Member,
+        member: &GroupHandle,
         mut command: Box<Command>,
         answered: Option<Answered<'_>>,
     ) -> Result<Reply, Unavailable> {
-        let payloads = payloads::take_out(&mut command, member.uploads.apart());
+        let apart = self.payload_thresholds();
+        let payloads = payloads::take_out(&mut command, apart);
         let has_space = match &self.memory {
             Some(memory) => !brings_work(&command) || memory.has_space(),
             None => self.disk_budget.takes(&command, !payloads.is_empty()),
@@ -281,7 +309,7 @@ impl Hub {
             return Box::pin(hold::briefly(member.uploads.submit(
                 member,
                 &self.admission,
-                (&payloads, *command),
+                (&payloads, apart, *command),
                 answered,
             )))
             .await;
@@ -320,7 +348,7 @@ impl Hub {
         self.query(instance.partition(self.partitions()), query).await
     }
 
-    /// A page of an instance's children, after the child of a given step. Requires cluster version 4.
+    /// A page of an instance's children, after the child of a given step.
     pub async fn children(
         &self,
         instance: &InstanceId,
@@ -341,7 +369,7 @@ impl Hub {
         self.links.watchers.watch(instance, until)
     }
 
-    pub(super) fn member(&self, partition: PartitionId) -> Result<&Member, Unavailable> {
+    pub(super) fn member(&self, partition: PartitionId) -> Result<&GroupHandle, Unavailable> {
         let index = usize::try_from(partition.0).map_err(|_| Unavailable::NotLeading)?;
         self.partitions.get(index).ok_or(Unavailable::NotLeading)?.check()
     }

@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 
 use engine::event::HistoryEvent;
 use engine::id::InstanceId;
-use engine::partition::purges::{PurgeRecord, RECORDED_SINCE};
-use engine::partition::search::Search;
+use engine::partition::purges::PurgeRecord;
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use partition::messages::Unavailable;
@@ -23,18 +22,18 @@ impl Hub {
     pub async fn is_reached_by_purge(
         &self,
         view: &InstanceView,
-        search: &Search,
+        (reads_values, matches): (bool, &(dyn Fn(&InstanceView) -> bool + Sync)),
     ) -> Result<bool, Unavailable> {
         let mut ancestor = None;
         for _ in 0..ANCESTORS_MAX {
             let child = ancestor.as_ref().unwrap_or(view);
             let Some(step) = &child.parent else { return Ok(true) };
             let Ok(id) = InstanceId::parse(&step.instance) else { return Ok(true) };
-            let Some(parent) = self.instance(&id, search.reads_values()).await? else { return Ok(true) };
+            let Some(parent) = self.instance(&id, reads_values).await? else { return Ok(true) };
             if parent.execution != step.execution && self.began_after(&id, child.completed).await? {
                 return Ok(true);
             }
-            if !search.matches(&parent) {
+            if !matches(&parent) {
                 return Ok(false);
             }
             ancestor = Some(parent);
@@ -53,9 +52,6 @@ impl Hub {
     /// Up to `limit` purge records, newest first, optionally of one instance or entity.
     pub async fn purges(&self, id: Option<&InstanceId>, limit: u16) -> Result<Vec<PurgeRecord>, Unavailable> {
         let mut records = Vec::new();
-        if self.cluster_version() < RECORDED_SINCE {
-            return Ok(records);
-        }
         for partition in self.partition_ids() {
             if id.is_some_and(|id| id.partition(self.partitions()) != partition) {
                 continue;

@@ -32,6 +32,7 @@ impl Counted {
             | Command::CompleteTurns(_)
             | Command::Suspend(_)
             | Command::Resume(_)
+            | Command::CancelActivity(_)
             | Command::Terminate(_)
             | Command::Purge(_)
             | Command::Restart(_)
@@ -61,15 +62,20 @@ impl Counted {
             | Command::ConfigureFeed(_)
             | Command::Transact(_)
             | Command::HoldSingleton(_)
-            | Command::TellOfLease(_)
+            | Command::AppendLeaseEvents(_)
             | Command::ReportBackup(_)
             | Command::ImportInstance(_)
+            | Command::Install(_)
             | Command::AcknowledgeFeed(_) => Self::Other,
         }
     }
 
     pub(crate) fn count(self, reply: &Reply, metrics: &HubMetrics) {
         match (reply, self) {
+            (Reply::Started { .. }, Self::Event) => {
+                metrics.events_raised.inc();
+                metrics.started.inc()
+            }
             (Reply::Started { .. }, _) => metrics.started.inc(),
             (Reply::Purged { count }, _) => metrics.purged.inc_by(u64::from(*count)),
             (Reply::Refused(Refusal::StaleWorkItem), _) => metrics.stale_answers.inc(),

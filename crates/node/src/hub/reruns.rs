@@ -6,7 +6,7 @@ use engine::event::{EventKind, HistoryEvent};
 use engine::id::InstanceId;
 use engine::limits::RESET_DESCENDANTS_MAX;
 use engine::partition::StatusName;
-use engine::partition::command::{RESET_SINCE, Rewind};
+use engine::partition::command::Rewind;
 use engine::partition::rewind_preview::{Ambiguous, Preview};
 use futures_util::future::BoxFuture;
 use partition::messages::Unavailable;
@@ -95,22 +95,15 @@ impl Hub {
     ) -> BoxFuture<'a, Result<Option<Doubt>, Unavailable>> {
         Box::pin(async move {
             let command = plain_rewind(id);
-            let Some(preview) = self.preview_rewind(id, &command).await? else { return Ok(None) };
+            let preview = self.preview_rewind(id, &command).await?;
             Ok(self.rewind_doubts(id, &command, &preview).await?.into_iter().next())
         })
     }
 
-    /// Plans a rewind or reset. `None` while older nodes are running.
-    pub async fn preview_rewind(
-        &self,
-        id: &InstanceId,
-        command: &Rewind,
-    ) -> Result<Option<Preview>, Unavailable> {
-        if self.cluster_version() < RESET_SINCE {
-            return Ok(None);
-        }
+    /// Plans a rewind or reset.
+    pub async fn preview_rewind(&self, id: &InstanceId, command: &Rewind) -> Result<Preview, Unavailable> {
         let query = query::RewindPreview(Box::new(command.clone()));
-        self.query(id.partition(self.partitions()), query).await.map(Some)
+        self.query(id.partition(self.partitions()), query).await
     }
 
     /// The work that a previewed rewind may repeat, in the instance and in the descendants that it rewinds in turn.
@@ -149,7 +142,7 @@ impl Hub {
             return Ok(Findings::default());
         }
         let preview = self.preview_rewind(&id, &plain_rewind(&id)).await?;
-        Ok(preview.map(|it| read(&id, &it)).unwrap_or_default())
+        Ok(read(&id, &preview))
     }
 }
 

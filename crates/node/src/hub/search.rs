@@ -1,23 +1,21 @@
-//! Searches one partition of a hub, whatever cluster version its leader supports.
+//! Searches one partition of a hub.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use engine::id::{InstanceId, PartitionId};
-use engine::partition::search::{INDEX_SINCE, Matches, Position, Search};
-use engine::partition::view::{InstanceView, InstancesPage};
+use engine::partition::search::{Matches, Position, Search};
+use engine::partition::view::InstanceView;
 use partition::messages::Unavailable;
 use partition::query;
-use peers::bulk;
 
 use crate::Hub;
 
-/// Instances fetched per query when this node has to filter them.
-const CANDIDATES: usize = 256;
-/// The same, if each needs another read for its custom status or failure.
-const CANDIDATES_WITH_STATUS: usize = 32;
 /// Matches fetched per query when this node has to sort them.
 const UNSORTED_MATCHES: usize = 2_048;
+/// Rows that one newest-first page may scan in a hub whose indexes would be dearer. It takes a few seconds, and must
+/// end before its caller's timeout, because such a scan has no cursor.
+const SCAN_WORK_MAX: usize = 4 << 20;
 
 /// Matches, newest first. The page may be short, or even empty, although more follow.
 #[derive(Debug)]
@@ -29,8 +27,8 @@ pub struct NewestPage {
 }
 
 impl Hub {
-    /// The newest matches after a position: the least of `sizes` from the index, or without one the most, because
-    /// each call then scans the whole partition.
+    /// The newest matches after a position: the least of `sizes` from an index, or the most if the partition asks for
+    /// a scan, because each call then reads all of it.
     pub(crate) async fn search_newest(
         &self,
         partition: PartitionId,
@@ -38,14 +36,13 @@ impl Hub {
         after: Position,
         sizes: RangeInclusive<usize>,
     ) -> Result<NewestPage, Unavailable> {
-        if self.cluster_version() >= INDEX_SINCE {
-            let search = Box::new(Search { newest_after: Some(after.clone()), ..search.clone() });
-            let found = self
-                .query(partition, query::Search { search, after: None, limit: Some(*sizes.start()) })
-                .await?;
-            if !found.lacks_index {
-                return Ok(NewestPage { instances: found.page.instances, next: found.next_position });
-            }
+        let scan_work_max = u32::try_from(SCAN_WORK_MAX / self.partitions_shown().len().max(1)).unwrap_or(0);
+        let indexed = Box::new(Search { newest_after: Some(after.clone()), scan_work_max, ..search.clone() });
+        let found = self
+            .query(partition, query::Search { search: indexed, after: None, limit: Some(*sizes.start()) })
+            .await?;
+        if !found.needs_scan {
+            return Ok(NewestPage { instances: found.page.instances, next: found.next_position });
         }
         let (mut search, mut newest, mut scanned, mut next) =
             (search.clone(), BTreeMap::<Position, InstanceView>::new(), None, None);
@@ -68,7 +65,30 @@ impl Hub {
         }
     }
 
-    /// Runs one bounded step of a search. Without a `limit` it only counts.
+    /// Counts all matches in the index of a tag, and the queries that it took. `None` if they have to be
+    /// counted by id.
+    pub(crate) async fn count_in_index(
+        &self,
+        partition: PartitionId,
+        search: &Search,
+    ) -> Result<Option<(u64, usize)>, Unavailable> {
+        if !search.is_one_index_section() {
+            return Ok(None);
+        }
+        let mut search = Search { newest_after: Some(Position::default()), ..search.clone() };
+        let (mut count, mut queries) = (0, 0);
+        while search.newest_after.is_some() {
+            let found = self.search(partition, &search, None, None).await?;
+            if found.needs_scan {
+                return Ok(None);
+            }
+            (count, queries) = (count + found.count, queries + 1);
+            search.newest_after = found.next_position;
+        }
+        Ok(Some((count, queries)))
+    }
+
+    /// Runs one bounded query of a search. Without a `limit` it only counts.
     pub async fn search(
         &self,
         partition: PartitionId,
@@ -76,44 +96,6 @@ impl Hub {
         after: Option<InstanceId>,
         limit: Option<usize>,
     ) -> Result<Matches, Unavailable> {
-        if self.cluster_version() < search.since() {
-            let mut page = self.filter_locally(partition, search, after).await?;
-            if let Some(limit) = limit.filter(|limit| *limit < page.instances.len()) {
-                page.instances.truncate(limit);
-                page.next = page.instances.last().map(|view| view.instance.clone());
-            }
-            let count = u64::try_from(page.instances.len()).unwrap_or(u64::MAX);
-            page.instances.truncate(limit.unwrap_or(0));
-            return Ok(Matches { count, page, ..Matches::default() });
-        }
         self.query(partition, query::Search { search: Box::new(search.clone()), after, limit }).await
-    }
-
-    /// Gets the same matches from the queries that an older leader understands.
-    async fn filter_locally(
-        &self,
-        partition: PartitionId,
-        search: &Search,
-        after: Option<InstanceId>,
-    ) -> Result<InstancesPage, Unavailable> {
-        let needs_status = search.attributes.custom_status.is_some() || search.reads_failures();
-        let candidates = if needs_status { CANDIDATES_WITH_STATUS } else { CANDIDATES };
-        let mut page = self
-            .query(partition, query::Instances { filter: search.superset(), after, limit: candidates })
-            .await?;
-        page.instances.retain(|view| search.matches_row(view));
-        if needs_status {
-            let check = |view: InstanceView| async move {
-                let current = self.instance(&view.instance, false).await?;
-                let listed = current.filter(|it| search.matches(it)).map(|mut it| {
-                    it.custom_status = None;
-                    it.failure.take_if(|_| !search.reads_failures());
-                    it
-                });
-                Ok::<_, Unavailable>(listed)
-            };
-            page.instances = bulk::each(page.instances, check).await?.into_iter().flatten().collect();
-        }
-        Ok(page)
     }
 }

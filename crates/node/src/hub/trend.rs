@@ -6,25 +6,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::{SCHEMA, Trend, TrendPoint, TrendRange};
-use engine::id::{HubId, PartitionId};
+use api::{TrendPoint, TrendRange};
+use engine::id::PartitionId;
 use futures_util::future::join_all;
 use partition::core::Partition;
-use peers::node_calls::{NodeCall, Service};
 use runtime::observe::rfc3339;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::survey::missing_nodes;
-use crate::{Hub, Node};
+use crate::Hub;
 
 const POINTS: u64 = 60;
 const READ_WAIT: Duration = Duration::from_secs(1);
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// One node's share of an interval.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-struct Sample {
+pub(crate) struct Sample {
     started: u64,
     failed: u64,
     backlog: u64,
@@ -33,10 +30,7 @@ struct Sample {
 }
 
 /// Samples by the number of their interval since the Unix epoch.
-type Series = BTreeMap<u64, Sample>;
-
-/// Takes a hub, a range and the caller's time in Unix seconds.
-const SERIES: NodeCall<(u32, TrendRange, u64), Series> = NodeCall::json(Service::Trend);
+pub(crate) type Series = BTreeMap<u64, Sample>;
 
 /// A node's samples of one hub.
 #[derive(Debug, Default)]
@@ -60,12 +54,7 @@ impl Recorder {
     }
 }
 
-/// The time that a sample is filed under. One that is taken as an interval ends belongs to that interval.
-fn sample_time(node: &Node) -> u64 {
-    node.clock().wall().as_secs().saturating_sub(2)
-}
-
-async fn sample(hub: &Hub, second: u64) {
+pub(crate) async fn sample(hub: &Hub, second: u64) {
     let mut recorder = hub.trend.lock().await;
     let is_led_here = |id: &PartitionId| hub.route(*id).is_some_and(|it| it.is_led() && it.is_at().is_none());
     let led: Vec<PartitionId> = hub.partition_ids().filter(is_led_here).collect();
@@ -84,31 +73,18 @@ async fn sample(hub: &Hub, second: u64) {
     recorder.record(second, 0, 0);
 }
 
-async fn local_series(node: &Node, (hub, range, second): (u32, TrendRange, u64)) -> Series {
-    let Some(hub) = node.open_hub_of(HubId(hub)) else { return Series::new() };
-    sample(&hub, second).await;
-    let recorder = hub.trend.lock().await;
-    recorder.series[range as usize].clone()
+/// Takes a sample, and returns this node's share of a range.
+pub(crate) async fn series(hub: &Hub, range: TrendRange, second: u64) -> Series {
+    sample(hub, second).await;
+    hub.trend.lock().await.series[range as usize].clone()
 }
 
-/// Samples every open hub at the end of each interval. Never returns.
-pub(crate) async fn keep_sampling(node: &Node) {
-    let step = u64::from(TrendRange::TenMinutes.step_seconds());
-    loop {
-        tokio::time::sleep(Duration::from_secs(step - node.clock().wall().as_secs() % step)).await;
-        let second = sample_time(node);
-        for hub in node.open_hub_list() {
-            sample(&hub, second).await;
-        }
-    }
-}
-
-/// Answers other nodes. Never returns.
-pub(crate) async fn serve(node: &Node) {
-    SERIES.serve(node.gateway(), |query| local_series(node, query)).await;
-}
-
-fn add_up(shares: &[Series], range: TrendRange, second: u64, partitions: usize) -> Vec<TrendPoint> {
+pub(crate) fn add_up(
+    shares: &[Series],
+    range: TrendRange,
+    second: u64,
+    partitions: usize,
+) -> Vec<TrendPoint> {
     let step = u64::from(range.step_seconds());
     let point = |number: u64| {
         let samples = || shares.iter().filter_map(|series| series.get(&number));
@@ -121,23 +97,6 @@ fn add_up(shares: &[Series], range: TrendRange, second: u64, partitions: usize) 
         }
     };
     ((second / step).saturating_sub(POINTS - 1)..=second / step).map(point).collect()
-}
-
-impl Node {
-    /// The trend of a hub up to now, from the nodes that respond.
-    pub async fn trend(&self, hub: &Hub, range: TrendRange) -> Trend {
-        let second = sample_time(self);
-        let query = (hub.id().0, range, second);
-        let others = self.peer_handler.connected().into_iter();
-        let calls =
-            others.map(|to| async move { (to, SERIES.call(self.gateway(), to, &query, ANSWER_WAIT).await) });
-        let (own, others) = tokio::join!(local_series(self, query), join_all(calls));
-        let mut answers = BTreeMap::from_iter(others);
-        answers.insert(self.gateway().me(), Some(own));
-        let missing_nodes = missing_nodes(self, &answers);
-        let shares = Vec::from_iter(answers.into_values().flatten());
-        Trend { schema: SCHEMA, points: add_up(&shares, range, second, hub.partitions.len()), missing_nodes }
-    }
 }
 
 #[cfg(test)]

@@ -3,20 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use partition::link_gate::LinkGate;
 use partition::messages::Unavailable;
 
-use crate::{Hub, HubError, Node};
+use crate::hubs::Hubs;
+use crate::{Hub, HubError};
 
 /// How long a caller waits for the first read of the ownership record after a start or a promotion.
 const FIRST_READ_WAIT: Duration = Duration::from_secs(2);
-
-impl Hub {
-    /// Whether this node may serve the hub.
-    pub fn gate(&self) -> &LinkGate {
-        &self.links.gate
-    }
-}
 
 /// Returns the hub if its gate is open.
 pub(crate) async fn check_owned(hub: Arc<Hub>) -> Result<Arc<Hub>, HubError> {
@@ -36,9 +29,9 @@ pub(crate) async fn check_owned(hub: Arc<Hub>) -> Result<Arc<Hub>, HubError> {
     })
 }
 
-impl Node {
+impl Hubs {
     /// The error for a name that no hub has.
-    pub async fn missing_hub(&self, name: &str) -> HubError {
+    pub async fn missing(&self, name: &str) -> HubError {
         let links = match self.catalog.backups().await {
             Ok(backups) => backups.links,
             Err(error) => return error.into(),
@@ -52,30 +45,12 @@ impl Node {
     /// The linked hub whose name differs from `name` only in case, unless a link has exactly that name.
     /// The caller has found no such hub.
     pub(crate) async fn respell_linked(&self, name: &str) -> Result<Option<String>, Unavailable> {
-        if self.is_one_of_several() && self.catalog.cluster_settings().await?.backup_generation == 0 {
+        if self.gateway.is_clustered() && self.catalog.cluster_settings().await?.backup_generation == 0 {
             return Ok(None);
         }
         let mut links = self.catalog.backups().await?.links;
         links.retain(|link| link.hub.eq_ignore_ascii_case(name));
         let [only] = &links[..] else { return Ok(None) };
         Ok((only.hub != name).then(|| only.hub.clone()))
-    }
-
-    /// Whether this node accepts writes for a hub, judged without a request to any other.
-    pub fn serves_hub(&self, name: &str) -> bool {
-        let Some(hub) = self.open_hub_named(name) else { return false };
-        let is_frozen = |partition| {
-            hub.member(partition).is_ok_and(|member| member.local().is_some())
-                && hub.signals(partition).is_some_and(|signals| signals.borrow().is_frozen)
-        };
-        hub.gate().is_open() && !hub.partition_ids().any(is_frozen)
-    }
-
-    /// Wakes the hub's idle leaders and the workers that wait for it.
-    pub fn gate_moved(&self, hub: &Hub) {
-        for member in &hub.partitions {
-            drop(member.local().map(|address| address.visit(|_| ())));
-        }
-        self.hub_changes.send_modify(|count| *count += 1);
     }
 }

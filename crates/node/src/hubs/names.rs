@@ -1,18 +1,16 @@
 //! Resolves a hub name that differs from an existing one only in letter case, as Azure does.
 
-use std::sync::PoisonError;
-
 use partition::messages::Unavailable;
 
-use crate::Node;
+use crate::hubs::Hubs;
 
-impl Node {
+impl Hubs {
     /// The hub that `name` stands for, if exactly one matches when case is ignored and it is spelt differently.
     ///
     /// An exact match always wins. It may be deleted, or not yet open on this node, so only the catalog can
     /// rule it out. Authorize the caller for the returned name.
-    pub async fn respell_hub(&self, name: &str) -> Result<Option<String>, Unavailable> {
-        if self.hubs.read().unwrap_or_else(PoisonError::into_inner).contains_key(name) {
+    pub async fn respell(&self, name: &str) -> Result<Option<String>, Unavailable> {
+        if self.hub_registry.by_name(name).is_some() {
             return Ok(None);
         }
         Box::pin(self.respell_from_catalog(name)).await
@@ -34,7 +32,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use engine::catalog::Command;
-    use engine::catalog::backup::{BACKUP_SINCE, ChangeLink, JoinLink, LinkStep};
+    use engine::catalog::backup::{ChangeLink, JoinLink, LinkStep};
     use platform::fault::SimDisk;
 
     use crate::testing::cluster::{Net, start, until};
@@ -45,7 +43,6 @@ mod tests {
         let member = start(&net, 1, SimDisk::new(1)).await;
         let node = &member.node;
         member.has_voters(1).await;
-        until(async || node.catalog().has_cluster_version(BACKUP_SINCE).await == Ok(true)).await;
         let mut join = JoinLink::default();
         join.config.cluster = "east".to_owned();
         let join = ChangeLink {
@@ -54,17 +51,17 @@ mod tests {
             ..ChangeLink::default()
         };
         node.catalog().propose(Command::ChangeLink(join)).await.unwrap();
-        until(async || node.respell_hub("Retired").await.is_ok_and(|it| it.is_some())).await;
+        until(async || node.hubs.respell("Retired").await.is_ok_and(|it| it.is_some())).await;
 
         let still_open = member.hub().await;
-        node.hubs.write().unwrap().insert("retired".to_owned(), still_open);
-        assert_eq!(node.respell_hub("Retired").await, Ok(Some("retired".to_owned())));
-        node.hubs.write().unwrap().remove("retired");
+        node.hub_registry.open.write().unwrap().insert("retired".to_owned(), still_open);
+        assert_eq!(node.hubs.respell("Retired").await, Ok(Some("retired".to_owned())));
+        node.hub_registry.open.write().unwrap().remove("retired");
 
         let member = start(&net, 1, member.end(&net).await).await;
         for (typed, stored) in [("Orders", "orders"), ("Retired", "retired")] {
             let answer = async || {
-                let spelling = member.node.respell_hub(typed).await;
+                let spelling = member.node.hubs.respell(typed).await;
                 spelling.inspect(|it| assert_eq!(it.as_deref(), Some(stored))).is_ok()
             };
             until(answer).await;

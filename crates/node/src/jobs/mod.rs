@@ -16,9 +16,8 @@ use runtime::retry::RetryPolicy;
 use runtime::tasks::{Supervisor, Task};
 use tokio::time::{sleep, timeout};
 
-use crate::Node;
 use crate::catalog::CatalogClient;
-use crate::hubs::tasks::while_led_here;
+use crate::tasks::while_led_here;
 use crate::time::TrustedTime;
 
 /// Limits how often catalog changes start a round, because a job's own commands wake it too.
@@ -57,6 +56,14 @@ pub enum Next {
     Pause(Duration),
     /// Never.
     Done,
+}
+
+/// What the driver needs to run a job on a node.
+#[derive(Debug)]
+pub struct Jobs {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) catalog: Arc<CatalogClient>,
 }
 
 /// Where and when a job runs.
@@ -108,18 +115,18 @@ impl JobSpec {
     /// Starts the job. `new` builds it, again after each panic or change of leadership.
     pub fn spawn<C: Clone + Send + Sync + 'static, J: Job>(
         self,
-        node: &Node,
+        jobs: &Jobs,
         tasks: &Supervisor,
         context: &C,
         new: impl Fn(C) -> J + Send + Sync + 'static,
     ) {
         let context = context.clone();
-        self.spawn_boxed(node, tasks, Box::new(move || Box::new(new(context.clone()))));
+        self.spawn_boxed(jobs, tasks, Box::new(move || Box::new(new(context.clone()))));
     }
 
-    fn spawn_boxed(self, node: &Node, tasks: &Supervisor, new: NewJob) {
-        let (catalog, clock) = (Arc::clone(node.catalog()), Arc::clone(&node.platform().clock));
-        let driver = Arc::new(Driver { spec: self, catalog, clock, time: Arc::clone(node.time()), new });
+    fn spawn_boxed(self, jobs: &Jobs, tasks: &Supervisor, new: NewJob) {
+        let (catalog, clock) = (Arc::clone(&jobs.catalog), Arc::clone(&jobs.clock));
+        let driver = Arc::new(Driver { spec: self, catalog, clock, time: Arc::clone(&jobs.time), new });
         tasks.spawn(&driver.spec.name, &driver, |driver, task| async move {
             if driver.spec.needs_leadership {
                 driver.time.until_usable().await;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use engine::catalog::Mode;
 
 use super::*;
+use crate::Node;
 use crate::testing::cluster::{Net, start, three, until};
 
 #[derive(Default)]
@@ -50,7 +51,7 @@ impl Drop for CountHubs {
 
 fn count_hubs(spec: JobSpec, node: &Node) -> Arc<Observed> {
     let context = (Arc::clone(node.catalog()), Arc::<Observed>::default());
-    spec.spawn(node, node.tasks(), &context, |(catalog, observed)| CountHubs(catalog, observed));
+    spec.spawn(node.jobs(), node.tasks(), &context, |(catalog, observed)| CountHubs(catalog, observed));
     context.1
 }
 
@@ -64,12 +65,12 @@ async fn job_waits_until_needed_and_is_blocked_until_a_retry_succeeds() {
     assert_eq!(observed.hubs(), None);
 
     observed.fails.store(true, Ordering::SeqCst);
-    member.node.create_hub("mails", (1, Mode::Conservative), "ann").await.unwrap();
+    member.node.hub_admin.create("mails", (1, Mode::Conservative), "ann").await.unwrap();
     until(async || observed.blocked.lock().unwrap().as_deref() == Some("access denied")).await;
     observed.fails.store(false, Ordering::SeqCst);
     until(async || observed.hubs() == Some(2) && observed.blocked.lock().unwrap().is_none()).await;
 
-    member.node.create_hub("bills", (1, Mode::Conservative), "ann").await.unwrap();
+    member.node.hub_admin.create("bills", (1, Mode::Conservative), "ann").await.unwrap();
     until(async || observed.hubs() == Some(3)).await;
     member.end(&net).await;
     net.cable.unplug();

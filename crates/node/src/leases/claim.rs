@@ -43,8 +43,7 @@ pub struct Claim {
 impl Claim {
     /// The app that must replace the owner app for the caller to receive work, if any.
     pub fn new_app(&self, lease: &Lease) -> Result<Option<String>, LeaseError> {
-        let is_restricted = !lease.app.is_empty() && !lease.is_every_sites();
-        let Some(app) = self.app.as_ref().filter(|app| is_restricted && **app != lease.app) else {
+        let Some(app) = self.app.as_ref().filter(|app| !lease.app.is_empty() && **app != lease.app) else {
             return Ok(None);
         };
         let hub = &self.hub;

@@ -11,23 +11,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{self, GrantLease, Lease, LeaseCause, LeaseMove, LogPosition, OpenWork, Party};
+use engine::catalog::{self, GrantLease, Lease, LeaseMove, LeaseOwner, LogPosition};
 use engine::id::{HubId, PartitionId};
 use engine::partition::command::Command;
+use engine::partition::feed::command::LeaseCause;
+use engine::partition::view::OpenWork;
 use futures_util::future::join_all;
-use partition::dispatch::{Whose, WorkerCoverage};
+use partition::dispatch::{WorkerCoverage, WorkerFilter};
 use partition::messages::Unavailable;
 use partition::query;
 use runtime::observe::codes;
 use tokio::task::JoinSet;
 
 use super::pause::{Pause, Pauses};
-use super::sites::SiteView;
-use super::steps::{self, HubFacts, Raised, Step, Watch};
-use crate::catalog::access::audited;
+use super::steps::{self, HubFacts, LeaseTracker, Raised, Step};
+use crate::Hub;
+use crate::catalog::CatalogClient;
+use crate::catalog::access::{BY, audited};
 use crate::catalog::layout::Layout;
+use crate::leases::LeaseController;
+use crate::liveness::sites::SiteView;
 use crate::time::TimeStatus;
-use crate::{Hub, Node};
 
 /// How long to wait for all partitions before checking that the move is still wanted.
 const RAISE_WAIT: Duration = Duration::from_secs(2);
@@ -39,21 +43,21 @@ const OPEN_MAX: u32 = 1_000;
 /// How long counting open work may delay the grant. The hub already runs meanwhile.
 const COUNT_WAIT: Duration = Duration::from_millis(500);
 
-impl Node {
+impl LeaseController {
     /// Takes the next step of every lease.
     pub(super) async fn move_leases(
         &self,
         (layout, seen): (&Layout, &SiteView<'_>),
-        watch: &mut Watch,
+        watch: &mut LeaseTracker,
         pauses: &mut Pauses,
     ) {
-        if self.time().status() == TimeStatus::Unknown {
+        if self.time.status() == TimeStatus::Unknown {
             return;
         }
-        let times = (self.platform.clock.monotonic(), self.now());
+        let times = (self.clock.monotonic(), self.time.now());
         let mut due = Vec::new();
         for lease in watch.leases().to_vec() {
-            let Some(hub) = self.open_hub_of(HubId(lease.hub)) else {
+            let Some(hub) = self.hub_registry.by_id(HubId(lease.hub)) else {
                 pauses.remove(&HubId(lease.hub));
                 continue;
             };
@@ -63,19 +67,19 @@ impl Node {
                     partitions: hub.partitions(),
                     layout,
                     seen,
-                    leader_of: &|partition| self.leader_of((hub.id(), partition)),
+                    leader_of: &|partition| self.gateway.leader_of((hub.id(), partition)),
                     has_workers_at: &|site| {
-                        let successor = Party { site, app: lease.given().1.app };
-                        hub.dispatch().has_workers_of(&Whose::from(successor))
+                        let successor = LeaseOwner { site, app: lease.given().1.app };
+                        hub.dispatch().has_workers_of(&WorkerFilter::from(successor))
                     },
                 };
-                let step = watch.next(&lease, &known, times, self.config.lease.silence_max);
+                let step = watch.next(&lease, &known, times, self.config.lease.failover_timeout);
                 let fails_over = matches!(step, Step::Move(_, LeaseCause::Failover));
                 (step, if fails_over { known.failover_targets(&lease) } else { Vec::new() })
             };
             // Failovers come in bulk, and their pause is better measured from the site's last contact.
             if lease.moving.as_ref().is_some_and(|moving| moving.cause() != LeaseCause::Failover) {
-                pauses.entry(hub.id()).or_insert_with(|| Pause::watch(&hub, &self.platform.clock));
+                pauses.entry(hub.id()).or_insert_with(|| Pause::watch(&hub, &self.clock));
             } else {
                 pauses.remove(&hub.id());
             }
@@ -102,7 +106,7 @@ impl Node {
     ) {
         match (step, &lease.moving) {
             (Step::Move(to, cause), _) => {
-                let successor = self.first_with_workers(hub, successors, lease.given().1.app).await;
+                let successor = self.leases.first_with_workers(hub, successors, lease.given().1.app).await;
                 self.send_lease(lease, successor.unwrap_or_else(|| to.clone()), (*cause, 0)).await;
             }
             (Step::Note { is_gone }, _) => self.note_owner(lease, *is_gone).await,
@@ -114,7 +118,7 @@ impl Node {
     async fn send_lease(&self, lease: &Lease, to: String, (cause, epoch_known): (LeaseCause, u64)) {
         let command = steps::send(lease, to.clone(), cause, epoch_known);
         self.metrics.leases.messages.inc();
-        match self.catalog.propose(audited(steps::BY, catalog::Command::MoveLease(command))).await {
+        match self.catalog.propose(audited(BY, catalog::Command::MoveLease(command))).await {
             Ok(catalog::Reply::Lease(lease)) => {
                 tracing::info!(hub = lease.hub, from = lease.owner, to, ?cause, "lease move started");
                 self.catalog.announce_change();
@@ -129,7 +133,7 @@ impl Node {
     async fn note_owner(&self, lease: &Lease, is_gone: bool) {
         let note = steps::note(lease, is_gone);
         self.metrics.leases.messages.inc();
-        match self.catalog.propose(audited(steps::BY, catalog::Command::NoteOwner(note))).await {
+        match self.catalog.propose(audited(BY, catalog::Command::NoteOwner(note))).await {
             Ok(catalog::Reply::Lease(Lease { hub, owner, .. })) => {
                 if is_gone {
                     tracing::warn!(
@@ -159,7 +163,8 @@ impl Node {
     ) {
         // Includes the grant.
         self.metrics.leases.messages.inc_by(u64::from(hub.partitions()) + 1);
-        let is_led = (0..hub.partitions()).all(|at| self.leader_of((hub.id(), PartitionId(at))).is_some());
+        let is_led =
+            (0..hub.partitions()).all(|at| self.gateway.leader_of((hub.id(), PartitionId(at))).is_some());
         let timeout = if is_led { RAISE_WAIT } else { RAISE_WAIT_UNLED };
         let raised = tokio::time::timeout(timeout, raise(hub, (lease, moving))).await;
         match raised.unwrap_or(Raised::Some) {
@@ -181,8 +186,8 @@ impl Node {
                 tracing::info!(
                     hub = hub.name(),
                     epoch = granted.epoch,
-                    owner = %granted.party(),
-                    before = %lease.party(),
+                    owner = %granted.lease_owner(),
+                    before = %lease.lease_owner(),
                     "a task hub has a new lease"
                 );
                 self.catalog.announce_change();
@@ -190,14 +195,6 @@ impl Node {
             Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "cannot grant a lease"),
             Err(why) => tracing::debug!(hub = lease.hub, %why, "cannot grant a lease"),
         }
-    }
-
-    /// Commits a new hub's owner in its partitions, which would otherwise serve any app until the next lease pass.
-    /// That pass also covers a partition that is late here.
-    pub(crate) async fn announce_first_owner(&self, hub: &Arc<Hub>, to: String, app: String) {
-        self.catalog.announce_change();
-        let first = LeaseMove { epoch: 1, to, app, ..LeaseMove::default() };
-        let _late = tokio::time::timeout(RAISE_WAIT, raise(hub, (&Lease::default(), &first))).await;
     }
 
     /// The highest lease epoch that a partition of a hub has.
@@ -245,6 +242,14 @@ async fn raise(hub: &Arc<Hub>, (lease, moving): (&Lease, &LeaseMove)) -> Raised 
     raised
 }
 
+/// Commits a new hub's owner in its partitions, which would otherwise serve any app until the next lease pass.
+/// That pass also covers a partition that is late here.
+pub(crate) async fn announce_first_owner(catalog: &CatalogClient, hub: &Arc<Hub>, to: String, app: String) {
+    catalog.announce_change();
+    let first = LeaseMove { epoch: 1, to, app, ..LeaseMove::default() };
+    let _late = tokio::time::timeout(RAISE_WAIT, raise(hub, (&Lease::default(), &first))).await;
+}
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
@@ -258,16 +263,17 @@ mod tests {
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         member.has_voters(1).await;
         let (node, layout) = (Arc::clone(&member.node), Layout::default());
-        node.create_hub("later", (1, catalog::Mode::Conservative), "ann").await.expect("it is created");
+        node.hub_admin.create("later", (1, catalog::Mode::Conservative), "ann").await.expect("it is created");
         // An implicit lease is recorded by moving it to its current owner.
         let implied =
             |hub: &Arc<Hub>| Lease { hub: hub.id().0, owner: "none".to_owned(), ..Lease::default() };
-        let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
-        watch.on_leases(node.open_hub_list().iter().map(implied).collect(), Duration::ZERO);
-        let (seen, before) = (node.seen(&layout), node.metrics.leases.messages.get());
-        let _ended = node.move_leases((&layout, &seen), &mut watch, &mut pauses).now_or_never();
+        let (mut watch, mut pauses) = (LeaseTracker::default(), Pauses::new());
+        watch.on_leases(node.hub_registry.list().iter().map(implied).collect(), Duration::ZERO);
+        let (seen, before) = (node.detector.sites(&layout), node.metrics.leases.messages.get());
+        let controller = crate::lifecycle::background::lease_controller(&node);
+        let _ended = controller.move_leases((&layout, &seen), &mut watch, &mut pauses).now_or_never();
         assert!(node.metrics.leases.messages.get() >= before + 2, "both are sent before anything is awaited");
-        drop(node);
+        drop((controller, node));
         member.end(&net).await;
         net.cable.unplug();
     }

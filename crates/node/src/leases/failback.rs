@@ -5,27 +5,33 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use engine::catalog::{
-    self, Gate, Lease, LeaseCause, MoveLease, NoteReturn, Party, ReturnFacts, may_return, returns_of_lease,
+    self, Gate, Lease, LeaseOwner, MoveLease, NoteReturn, ReturnFacts, may_return, returns_of_lease,
 };
 use engine::id::{HubId, PartitionId};
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use runtime::auth::PROBE_HEADER;
+use runtime::http_client;
 use runtime::observe::codes;
-use runtime::webhook::post::Outcome;
-use runtime::webhook::post::{self, Post};
+use runtime::webhook::post::{self, Outcome, Post};
 use serde_json::json;
 use tokio::sync::watch;
 
 use super::preflight::{replicas_at, takes_all};
 use super::steps;
-use crate::catalog::access::audited;
-use crate::{Hub, Node};
+use crate::catalog::CatalogClient;
+use crate::catalog::access::{BY, audited};
+use crate::hub::registry::HubRegistry;
+use crate::leases::status::AppLeases;
+use crate::liveness::FailureDetector;
+use crate::time::TrustedTime;
+use crate::{Hub, Platform};
 
 /// The sampling interval for site liveness. Shorter outages go unnoticed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,19 +42,30 @@ const HEALTH_WAIT: Duration = Duration::from_secs(5);
 /// The handover's timeout, as for a manual one.
 const SECONDS_MAX: u32 = 30;
 
+/// The task that returns hubs to their preferred site.
+#[derive(Debug)]
+pub(crate) struct Failback {
+    pub(crate) platform: Platform,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
+    pub(crate) leases: Arc<AppLeases>,
+}
+
 /// Runs the failback controller. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(failback: Arc<Failback>) {
     let (there, seen) = watch::channel(BTreeMap::new());
     // Separate loops, because a site can fail and return during one check.
-    tokio::join!(watch_sites(&node, there), send_hubs_back(&node, seen));
+    tokio::join!(watch_sites(&failback, there), send_hubs_back(&failback, seen));
 }
 
 /// Publishes since when each live site has been up.
-async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration>>) {
+async fn watch_sites(failback: &Failback, there: watch::Sender<BTreeMap<String, Duration>>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let (layout, now) = (node.catalog.cached(), node.platform.clock.monotonic());
-        let seen = node.seen(&layout);
+        let (layout, now) = (failback.catalog.cached(), failback.platform.clock.monotonic());
+        let seen = failback.detector.sites(&layout);
         there.send_modify(|there| {
             there.retain(|site, _| seen.sites().any(|known| known == site));
             for site in seen.sites() {
@@ -58,10 +75,9 @@ async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration
     }
 }
 
-async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, Duration>>) {
+async fn send_hubs_back(failback: &Failback, mut seen: watch::Receiver<BTreeMap<String, Duration>>) {
     // The earliest next check of each hub; never while one is in progress.
     let mut sent_at: BTreeMap<HubId, Duration> = BTreeMap::new();
-    let mut closed: BTreeMap<HubId, Gate> = BTreeMap::new();
     // Checks run independently, because one can take minutes.
     let mut under_way = FuturesUnordered::new();
     loop {
@@ -70,39 +86,39 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
             Some(looked) = under_way.next() => Some(looked),
             changed = seen.changed() => if changed.is_ok() { None } else { return },
         };
-        let now = node.platform.clock.monotonic();
+        let now = failback.platform.clock.monotonic();
         if let Some((gate, hub, began)) = looked {
-            note_gate(&mut closed, &hub, gate);
+            note_gate(&hub, gate);
             // Pause for as long as the check took: scanning many instances is expensive.
             sent_at.insert(hub.id(), now + now.saturating_sub(began) + REFRESH_INTERVAL);
-        } else if node.catalog().is_leader() {
+        } else if failback.catalog.is_leader() {
             let there = seen.borrow_and_update().clone();
             sent_at.retain(|_, again| *again > now);
-            for hub in node.open_hub_list() {
-                if let Entry::Vacant(again) = sent_at.entry(hub.id())
-                    && let Some((lease, facts)) = node.ready(&hub, &there, now)
-                {
-                    again.insert(Duration::MAX);
-                    let seen = seen.clone();
-                    under_way.push(async move {
-                        let gate = node.send_back(&hub, &lease, facts, &seen).await;
-                        (gate, hub, now)
-                    });
+            for hub in failback.hub_registry.list() {
+                let Entry::Vacant(again) = sent_at.entry(hub.id()) else { continue };
+                match failback.ready(&hub, &there, now) {
+                    Ok((lease, facts)) => {
+                        again.insert(Duration::MAX);
+                        let seen = seen.clone();
+                        under_way.push(async move {
+                            let gate = failback.send_back(&hub, &lease, facts, &seen).await;
+                            (gate, hub, now)
+                        });
+                    }
+                    Err(gate) => note_gate(&hub, Some(gate).filter(|gate| *gate != Gate::Policy)),
                 }
             }
         } else {
-            closed.clear();
+            failback.hub_registry.list().iter().for_each(|hub| note_gate(hub, None));
         }
     }
 }
 
-/// Logs the gate that blocks a failback, when it changes.
-fn note_gate(closed: &mut BTreeMap<HubId, Gate>, hub: &Hub, gate: Option<Gate>) {
-    let Some(gate) = gate else {
-        closed.remove(&hub.id());
-        return;
-    };
-    if closed.insert(hub.id(), gate) != Some(gate) {
+/// Keeps the gate that blocks a failback for reports, and logs it when it changes.
+fn note_gate(hub: &Hub, gate: Option<Gate>) {
+    let before =
+        std::mem::replace(&mut *hub.failback_gate.lock().unwrap_or_else(PoisonError::into_inner), gate);
+    if let Some(gate) = gate.filter(|_| gate != before) {
         tracing::info!(hub = hub.name(), %gate, "failback is blocked");
     }
 }
@@ -112,25 +128,27 @@ fn is_open(lease: &Lease, at: Timestamp, facts: &ReturnFacts) -> bool {
     matches!(may_return(lease, at, facts), Ok(_) | Err(Gate::Approval))
 }
 
-impl Node {
-    /// The lease and the local facts, if the gates that need no query are open.
+impl Failback {
+    /// The lease and the local facts, or the first closed gate of those that need no query.
     fn ready(
         &self,
         hub: &Hub,
         there: &BTreeMap<String, Duration>,
         now: Duration,
-    ) -> Option<(Lease, ReturnFacts)> {
-        let lease = hub.lease().borrow().clone()?;
-        let reachable_for = now.saturating_sub(*there.get(lease.policy.preferred.as_ref()?)?);
+    ) -> Result<(Lease, ReturnFacts), Gate> {
+        let lease = hub.lease().borrow().clone().ok_or(Gate::Policy)?;
+        let since = lease.policy.preferred.as_ref().and_then(|site| there.get(site));
+        let reachable_for = since.map_or(Duration::ZERO, |since| now.saturating_sub(*since));
         let facts = ReturnFacts { reachable_for, returns: 0, behind: 0, objection: None };
-        let at = self.now();
-        let is_ready = match may_return(&lease, at, &facts) {
-            Ok(_) => true,
+        let at = self.time.now();
+        match may_return(&lease, at, &facts) {
+            Err(Gate::Policy) => Err(Gate::Policy),
+            _ if since.is_none() => Err(Gate::Stable),
             // A proposed failback waits for an operator.
-            Err(Gate::Approval) => lease.returning.as_ref().is_none_or(|proposed| !proposed.is_open(at)),
-            Err(_) => false,
-        };
-        is_ready.then_some((lease, facts))
+            Err(Gate::Approval) if lease.returning.as_ref().is_none_or(|it| !it.is_open(at)) => Ok(()),
+            checked => checked.map(drop),
+        }
+        .map(|()| (lease, facts))
     }
 
     /// Queries the partitions. Returns the facts, their time, and the partitions that were only partly scanned.
@@ -140,12 +158,13 @@ impl Node {
         lease: &Lease,
         facts: &ReturnFacts,
     ) -> Option<(ReturnFacts, Timestamp, BTreeSet<PartitionId>)> {
-        let at = self.now();
+        let at = self.time.now();
         let (_, changes) = self.catalog.lease_and_changes(hub.id()).await.ok()?;
         let site = lease.policy.preferred.as_deref()?;
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };
         let layout = self.catalog.cached();
-        let preflight = self.handover_preflight(hub, &layout, Party { site, app: &lease.app }).await;
+        let preflight =
+            self.leases.handover_preflight(hub, &layout, LeaseOwner { site, app: &lease.app }).await;
         // The site's replicas may have been replaced during its outage. It then lacks the whole log.
         let has_rows = |at| !replicas_at(&layout, (hub, PartitionId(at)), site).is_empty();
         facts.behind = if (0..hub.partitions()).any(has_rows) { preflight.behind } else { u64::MAX };
@@ -170,7 +189,7 @@ impl Node {
         let site = lease.policy.preferred.as_deref()?;
         let (mut facts, mut at, partial) = self.query_partitions(hub, lease, &facts).await?;
         if !partial.is_empty() && is_open(lease, at, &facts) {
-            if !takes_all(hub, &partial, Party { site, app: &lease.app }).await {
+            if !takes_all(hub, &partial, LeaseOwner { site, app: &lease.app }).await {
                 return Some(Gate::Workers);
             }
             // The check may have taken minutes.
@@ -196,7 +215,7 @@ impl Node {
             }),
             Err(gate) => return Some(gate),
         };
-        match self.catalog.propose(audited(steps::BY, command)).await {
+        match self.catalog.propose(audited(BY, command)).await {
             Ok(catalog::Reply::Lease(now)) => {
                 let (from, hub) = (&now.owner, hub.name());
                 if now.moving.is_some() {
@@ -228,8 +247,8 @@ async fn is_healthy(hub: &Hub, lease: &Lease, site: &str) -> bool {
     let body = json!({ "hub": hub.name(), "from": lease.owner, "to": site }).to_string();
     let headers =
         vec![("content-type", "application/json".to_owned()), (PROBE_HEADER, "fail-back".to_owned())];
-    let connections = post::connect(ask.starts_with("https://"), 0);
-    match post::send(&connections, Post { url, headers, body, permit: None }, HEALTH_WAIT).await {
+    let client = http_client::new(http_client::authorities(ask.starts_with("https://")));
+    match post::send(&client, Post { url, headers, body, permit: None }, HEALTH_WAIT).await {
         Outcome::Taken => true,
         Outcome::Refused(why) | Outcome::Failed(why) => {
             tracing::debug!(hub = hub.name(), ask, why, "site health probe failed");

@@ -7,9 +7,10 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use engine::catalog::{Lease, LeaseCause, LeaseChange, MoveLease, MoveReason, NoteWorker, returns_of_lease};
+use engine::catalog::{Lease, LeaseChange, MoveLease, MoveReason, NoteWorker, returns_of_lease};
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
-use partition::dispatch::Sighting;
+use partition::dispatch::WorkerPresence;
 use partition::mutants;
 
 use super::steps;
@@ -26,7 +27,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub struct Poll<'a> {
     /// The answers of all nodes.
-    pub observations: &'a [Sighting],
+    pub observations: &'a [WorkerPresence],
     /// The live sites that have a node able to lead.
     pub sites: &'a [&'a str],
     /// The hub's failure timeout.
@@ -107,11 +108,11 @@ impl OwnerWatch {
     }
 
     /// A connected worker of the owner, or else the last that left since the previous poll or the grant.
-    fn latest_worker<'a>(&self, lease: &Lease, poll: &Poll<'a>) -> Option<&'a Sighting> {
+    fn latest_worker<'a>(&self, lease: &Lease, poll: &Poll<'a>) -> Option<&'a WorkerPresence> {
         let unobserved =
             self.polled.map_or_else(|| poll.at.since(lease.since.into()), |at| poll.now.saturating_sub(at));
         let is_owner =
-            |it: &&Sighting| it.site == lease.owner && (lease.app.is_empty() || it.app == lease.app);
+            |it: &&WorkerPresence| it.site == lease.owner && (lease.app.is_empty() || it.app == lease.app);
         let owners = || poll.observations.iter().filter(is_owner);
         // The recorded app stays while it is connected, so that two apps cause no stream of catalog writes.
         let connected = owners()

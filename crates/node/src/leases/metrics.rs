@@ -6,27 +6,29 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use engine::catalog::{Lease, LeaseCause};
+use engine::catalog::Lease;
 use engine::id::PartitionId;
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
 use runtime::observe::metrics::LeaseGauges;
 
-use crate::{Hub, Node};
+use crate::Hub;
+use crate::leases::status::AppLeases;
 
-impl Node {
+impl AppLeases {
     /// Sets the gauges of leases.
     pub(crate) fn measure_leases(&self) {
         let layout = self.catalog.cached();
-        let (reachable, me) = (self.peer_handler.connected(), self.gateway().me());
+        let (reachable, me) = (self.detector.connected(), self.gateway.me());
         let silent =
             layout.nodes.iter().filter(|node| node.id != me && !reachable.contains(&node.id)).count();
         self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         let sites = layout.nodes.iter().map(|node| node.site.clone());
-        let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
-        let now = self.now();
+        let sites: BTreeSet<String> = sites.chain([self.gateway.site().to_owned()]).collect();
+        let now = self.time.now();
         let see = |hub: &Arc<Hub>| {
             // An isolated node's stale lease would keep alerts firing for a hub that has recovered.
-            let lease = hub.lease().borrow().clone().filter(|_| self.gateway().serves());
+            let lease = hub.lease().borrow().clone().filter(|_| self.gateway.serves());
             let seen = lease.map(|lease| seen(hub, &lease, (&sites, now)));
             // For example after a start without quorum, when leaderless partitions matter most.
             let unknown =
@@ -35,7 +37,7 @@ impl Node {
             let leaderless = hub.partition_ids().filter(|id| !is_led(id)).count() as u64;
             LeaseGauges { leaderless, ..seen.unwrap_or_else(unknown) }
         };
-        self.metrics.leases.show(&self.open_hub_list().iter().map(see).collect::<Vec<_>>());
+        self.metrics.leases.show(&self.hub_registry.list().iter().map(see).collect::<Vec<_>>());
     }
 }
 

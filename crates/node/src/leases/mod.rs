@@ -1,119 +1,128 @@
 //! App leases: every node tells its replicas their hub's owner, and moves leaders to the owner's site.
 //!
 //! The catalog leader also advances moves (`controller`) and starts a failover when an owner's site is down
-//! ([`sites`]). Only timestamps are kept in memory, so the next leader can continue. [`steps`] makes the decisions,
+//! (`liveness::sites`). Only timestamps are kept in memory, so the next leader can continue. [`steps`] makes the decisions,
 //! without I/O. `engine::catalog` validates them, and `partition::owner` applies a new owner.
 //! [`follow`] starts a failover when the site is up but has no workers.
 
-mod backlog;
 pub mod claim;
-mod controller;
+pub(crate) mod controller;
 pub(crate) mod failback;
 pub mod follow;
 pub(crate) mod follow_driver;
 mod metrics;
 mod pause;
 pub mod preflight;
-pub mod sites;
 pub mod status;
 pub mod steps;
-pub mod unknown_writes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{Lease, NodeState, NodeView};
-use engine::id::{HubId, NodeId, PartitionId};
-use engine::time::Timestamp;
+use engine::catalog::{Lease, NodeView};
+use engine::id::HubId;
 use partition::dispatch::Owner;
 use partition::messages::{Event, Unavailable};
+use partition::registry::ReplicaRegistry;
 use partition::runner::handle::BatchGuard;
+use peers::gateway::Gateway;
+use platform::Clock;
+use runtime::config::Config;
+use runtime::observe::metrics::Metrics;
 use runtime::tasks::Task;
 
 use self::pause::Pauses;
-use self::sites::SiteView;
-use self::steps::Watch;
-use crate::Node;
-use crate::catalog::layout::Layout;
+use self::status::AppLeases;
+use self::steps::LeaseTracker;
+use crate::catalog::CatalogClient;
+use crate::catalog::layout::{Layout, alone};
+use crate::hub::registry::HubRegistry;
+use crate::leader_balance::LeaderBalancer;
+use crate::liveness::FailureDetector;
+use crate::liveness::reporter::StatusReporter;
+use crate::time::TrustedTime;
+use crate::wakeups::Wakeups;
 
 /// The time between passes when no change is announced.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval on the node that advances a move, and on all nodes while a move is due.
 const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Runs lease passes. Never returns.
-pub(crate) async fn run(node: Arc<Node>, task: Task) {
-    let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
-    let mut has_changed = true;
-    loop {
-        let checked = node.poll_leases(&mut watch, &mut pauses, has_changed).await;
-        node.catalog.report_attempt(&task, &checked);
-        let pause = match &checked {
-            Ok(()) if node.catalog().is_leader() && node.moves_any(watch.leases()) => MOVE_POLL_INTERVAL,
-            Ok(()) if watch.is_left(node.platform.clock.monotonic()) => MOVE_POLL_INTERVAL,
-            Ok(()) | Err(_) => POLL_INTERVAL,
-        };
-        let notified = tokio::time::timeout(pause, node.peer_handler.leases_moved.notified()).await;
-        has_changed = notified.is_ok() || checked.is_err();
-    }
+
+/// The task that follows and advances app leases.
+#[derive(Debug)]
+pub(crate) struct LeaseController {
+    pub(crate) config: Arc<Config>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) registry: ReplicaRegistry,
+    pub(crate) wakeups: Arc<Wakeups>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) status_reporter: Arc<StatusReporter>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
+    pub(crate) balancer: Arc<LeaderBalancer>,
+    pub(crate) leases: Arc<AppLeases>,
 }
 
-/// The catalog entry that a single-node deployment would have.
-pub(crate) fn alone(id: NodeId, site: &str) -> NodeView {
-    NodeView {
-        id,
-        name: String::new(),
-        address: String::new(),
-        incarnation: 1,
-        fault_domain: String::new(),
-        upgrade_domain: String::new(),
-        site: site.to_owned(),
-        labels: BTreeMap::new(),
-        state: NodeState::Active,
-        joined: Timestamp::ZERO,
-        witness: false,
-        capacity: None,
-        reserve: 0,
+impl LeaseController {
+    /// Runs lease passes. Never returns.
+    pub(crate) async fn run(&self, task: Task) {
+        let (mut watch, mut pauses) = (LeaseTracker::default(), Pauses::new());
+        let mut has_changed = true;
+        loop {
+            let checked = self.poll_leases(&mut watch, &mut pauses, has_changed).await;
+            self.catalog.report_attempt(&task, &checked);
+            let pause = match &checked {
+                Ok(()) if self.catalog.is_leader() && self.moves_any(watch.leases()) => MOVE_POLL_INTERVAL,
+                Ok(()) if watch.is_left(self.clock.monotonic()) => MOVE_POLL_INTERVAL,
+                Ok(()) | Err(_) => POLL_INTERVAL,
+            };
+            let notified = tokio::time::timeout(pause, self.wakeups.leases.notified()).await;
+            has_changed = notified.is_ok() || checked.is_err();
+        }
     }
-}
 
-impl Node {
     /// One pass. While all nodes are up and no lease is moving, it queries the catalog only if `has_changed`. The
     /// reconciler sets that at least every two seconds.
     async fn poll_leases(
         &self,
-        watch: &mut Watch,
+        watch: &mut LeaseTracker,
         pauses: &mut Pauses,
         has_changed: bool,
     ) -> Result<(), Unavailable> {
         let mut layout = self.catalog.cached();
-        if !self.is_one_of_several() {
-            let alone = alone(self.gateway().me(), self.gateway().site());
+        if !self.gateway.is_clustered() {
+            let alone = alone(self.gateway.me(), self.gateway.site());
             layout = Arc::new(Layout { nodes: vec![alone], ..Layout::default() });
         }
-        self.report_connectivity();
-        let (connected, left) = self.peer_handler.there();
-        let is_reachable = |node: &NodeView| node.id == self.gateway().me() || connected.contains(&node.id);
+        self.status_reporter.report();
+        let (connected, left) = self.detector.connected_and_leaving();
+        let is_reachable = |node: &NodeView| node.id == self.gateway.me() || connected.contains(&node.id);
         let is_settled = |lease: &Lease| lease.moving.is_none() && lease.unowned_since.is_none();
-        let is_calm = self.is_one_of_several()
+        let is_calm = self.gateway.is_clustered()
             && left.is_empty()
             && layout.nodes.iter().all(is_reachable)
             && watch.leases().iter().all(is_settled);
-        watch.observe(&self.seen(&layout), self.platform.clock.monotonic());
+        watch.observe(&self.detector.sites(&layout), self.clock.monotonic());
         let leases = if has_changed || !is_calm {
             self.catalog.unless_older(self.catalog.leases()).await?
         } else {
             watch.leases().to_vec()
         };
         // The query may have waited for a quorum, which includes nodes that were unresponsive before.
-        let (seen, now) = (self.seen(&layout), self.platform.clock.monotonic());
+        let (seen, now) = (self.detector.sites(&layout), self.clock.monotonic());
         watch.observe(&seen, now);
         if watch.on_leases(leases, now) {
             self.report_owners(watch.leases());
-            self.report_unknown_writes().await;
+            for hub in self.hub_registry.list() {
+                hub.report_unknown_writes(&self.catalog).await;
+            }
         }
         let leases = watch.leases().to_vec();
-        self.hand_over_misplaced(watch.leaders(), (&layout, &seen), &leases);
+        self.balancer.hand_over_misplaced(watch.leaders(), (&layout, &seen), &leases);
         if self.catalog.is_leader() && !layout.nodes.is_empty() {
             self.move_leases((&layout, &seen), watch, pauses).await;
         } else {
@@ -122,15 +131,11 @@ impl Node {
         Ok(())
     }
 
-    /// This node's current view of the sites.
-    pub(crate) fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
-        let (connected, left) = self.peer_handler.there();
-        SiteView::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
-    }
-
     /// Whether a move can make progress. That of a deleted hub waits until the hub is restored.
     fn moves_any(&self, leases: &[Lease]) -> bool {
-        leases.iter().any(|lease| lease.moving.is_some() && self.open_hub_of(HubId(lease.hub)).is_some())
+        leases
+            .iter()
+            .any(|lease| lease.moving.is_some() && self.hub_registry.by_id(HubId(lease.hub)).is_some())
     }
 
     /// Passes each hub's owner to the local replicas, and its policy to dispatch.
@@ -142,16 +147,10 @@ impl Node {
                 address.send(Event::OwnedBy(Owner::from(*lease)));
             }
         }
-        for hub in self.open_hub_list() {
+        for hub in self.hub_registry.list() {
             if let Some(lease) = leases.get(&hub.id()) {
                 hub.owned_by(lease);
             }
         }
-    }
-
-    /// The node that leads a partition, as far as this node knows.
-    pub(crate) fn leader_of(&self, group: (HubId, PartitionId)) -> Option<NodeId> {
-        let route = self.gateway().route(group);
-        route.at_home(|_| self.gateway().me()).or_else(|| route.is_at())
     }
 }

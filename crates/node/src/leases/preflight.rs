@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::Party;
+use engine::catalog::LeaseOwner;
 use engine::id::{NodeId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::view::InstancesFilter;
@@ -17,8 +17,9 @@ use partition::messages::Unavailable;
 use partition::query;
 use tokio::task::JoinSet;
 
+use crate::Hub;
 use crate::catalog::layout::Layout;
-use crate::{Hub, Node};
+use crate::leases::status::AppLeases;
 
 /// The timeout of one query. A preflight sends many, each taking several round trips.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -54,14 +55,14 @@ pub struct Preflight {
     pub partial: BTreeSet<PartitionId>,
 }
 
-impl Node {
+impl AppLeases {
     /// Runs the preflight on all partitions of a hub.
-    pub async fn handover_preflight(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
-        let until = self.clock().monotonic() + AGAIN_WITHIN;
+    pub async fn handover_preflight(&self, hub: &Arc<Hub>, layout: &Layout, to: LeaseOwner<'_>) -> Preflight {
+        let until = self.time.clock().monotonic() + AGAIN_WITHIN;
         let mut preflight = ask_all(hub, layout, to).await;
         for _ in 0..AGAIN.0 {
             if (preflight.untaken.is_empty() && preflight.silent.is_empty())
-                || self.clock().monotonic() > until
+                || self.time.clock().monotonic() > until
             {
                 break;
             }
@@ -95,7 +96,7 @@ impl Node {
         // Partitions on one node see the same workers. Leaderless partitions are skipped.
         let leaders: BTreeMap<NodeId, PartitionId> = hub
             .partition_ids()
-            .filter_map(|partition| Some((self.leader_of((hub.id(), partition))?, partition)))
+            .filter_map(|partition| Some((self.gateway.leader_of((hub.id(), partition))?, partition)))
             .collect();
         let mut requests = FuturesUnordered::new();
         for partition in leaders.into_values() {
@@ -118,7 +119,7 @@ impl Node {
     }
 }
 
-async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
+async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: LeaseOwner<'_>) -> Preflight {
     let mut requests = JoinSet::new();
     for partition in hub.partition_ids() {
         let coverage = WorkerCoverage {
@@ -146,7 +147,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
 }
 
 /// Whether another owner's workers take all work of these partitions, however many instances are open.
-pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to: Party<'_>) -> bool {
+pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to: LeaseOwner<'_>) -> bool {
     for partition in partitions {
         let coverage =
             WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
@@ -159,7 +160,7 @@ pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to:
 }
 
 /// The work that another owner's workers would not take, from one page of each partition's open instances.
-pub(crate) async fn sample_untaken(hub: &Hub, to: Party<'_>) -> Vec<Needed> {
+pub(crate) async fn sample_untaken(hub: &Hub, to: LeaseOwner<'_>) -> Vec<Needed> {
     let coverage =
         WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
     let requests = hub.partition_ids().map(|partition| submit(hub, partition, coverage.clone(), 1));

@@ -1,13 +1,20 @@
-//! Reads and changes app leases for the admin API.
+//! Reads app leases for the admin API.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use engine::catalog::{self, Lease};
+use engine::catalog::Lease;
 use engine::id::NodeId;
 use partition::messages::Unavailable;
+use peers::gateway::Gateway;
+use runtime::config::Config;
+use runtime::observe::metrics::Metrics;
 
-use crate::Node;
-use crate::catalog::layout::{Layout, drained};
+use crate::catalog::CatalogClient;
+use crate::catalog::layout::{Layout, LayoutReader, drained};
+use crate::hub::registry::HubRegistry;
+use crate::liveness::FailureDetector;
+use crate::time::TrustedTime;
 
 /// A hub's lease and the cluster around it, as seen from one node.
 #[derive(Debug, Clone)]
@@ -24,33 +31,28 @@ pub struct LeaseStatus {
     pub drained: Vec<String>,
 }
 
-impl LeaseStatus {
-    /// See [`catalog::UndeleteHub::drained`]. Empty while an older node would ignore the field.
-    pub fn drained_for_undelete(&self) -> Vec<String> {
-        if self.layout.cluster_settings.cluster_version() >= catalog::UNDELETE_DRAINED_SINCE {
-            self.drained.clone()
-        } else {
-            Vec::new()
-        }
-    }
+/// Reads app leases, and asks how a hub would fare under another owner.
+#[derive(Debug)]
+pub struct AppLeases {
+    pub(crate) config: Arc<Config>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) layouts: Arc<LayoutReader>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
 }
 
-impl Node {
-    /// Proposes a lease change, and notifies the catalog leader immediately.
-    pub async fn change_lease(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
-        let reply = self.catalog.propose(command).await?;
-        self.catalog.announce_change();
-        Ok(reply)
-    }
-
+impl AppLeases {
     /// `None` if the hub does not exist.
-    pub async fn read_lease_status(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
-        let (layout, leases) = (self.layout().await?, self.catalog.leases().await?);
+    pub async fn status(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
+        let (layout, leases) = (self.layouts.read().await?, self.catalog.leases().await?);
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
         let drained = drained(&layout, &leases);
         let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);
-        let mut up = self.peer_handler.connected();
-        up.insert(self.gateway().me());
+        let mut up = self.detector.connected();
+        up.insert(self.gateway.me());
         Ok(lease.map(|lease| LeaseStatus {
             lease,
             layout,

@@ -1,21 +1,23 @@
 //! Decides the next step of each app lease, without I/O or clocks.
 //!
-//! [`Watch`] holds all the state. The server (`controller`) and the simulator execute the steps, and
+//! [`LeaseTracker`] holds all the state. The server (`controller`) and the simulator execute the steps, and
 //! `engine::catalog` validates them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::catalog::{GrantLease, Lease, LeaseCause, LeaseMove, LeasePolicy, MoveLease, NoteOwner};
+use engine::catalog::{GrantLease, Lease, LeaseMove, LeasePolicy, MoveLease, NoteOwner};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::command::RaiseEpoch;
 use engine::partition::effect::{Refusal, Reply};
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
 use partition::mutants;
 
-use super::sites::{SiteLiveness, SiteView};
+use crate::catalog::access::BY;
 use crate::catalog::layout::Layout;
-use crate::cluster::leader_balance::Leaders;
+use crate::leader_balance::BalancerState;
+use crate::liveness::sites::{SiteLiveness, SiteView};
 
 /// How often unchanged owners are resent to the replicas.
 const RESEND_INTERVAL: Duration = Duration::from_secs(2);
@@ -23,8 +25,6 @@ const RESEND_INTERVAL: Duration = Duration::from_secs(2);
 const LEADERS_WAIT: Duration = Duration::from_secs(1);
 /// How long to wait for elections before concluding that no site can take a hub.
 const FAILOVER_TARGET_WAIT: Duration = Duration::from_millis(1_500);
-/// The actor recorded for automatic changes.
-pub const BY: &str = "outlast";
 
 /// What a node knows of a hub and its cluster at one moment.
 pub struct HubFacts<'a> {
@@ -44,11 +44,11 @@ pub struct HubFacts<'a> {
 
 /// The lease controller's state. Times are by the node's monotonic clock.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct LeaseTracker {
     silence: SiteLiveness,
     leases: Vec<Lease>,
     sent_at: Option<Duration>,
-    leaders: Leaders,
+    leaders: BalancerState,
     /// The epoch and start time of each move that this node advances.
     carried: BTreeMap<HubId, (u64, Duration)>,
     /// Since when a hub's owner or target site has been down with no eligible alternative.
@@ -86,7 +86,8 @@ fn next_step(
             Step::Move(lease.owner.clone(), LeaseCause::Renewed)
         }
         None if is_gone(&lease.owner) => {
-            let stays = if is_noted { Step::Rest } else { Step::Note { is_gone: true } };
+            let stays =
+                if is_noted || lease.is_every_sites() { Step::Rest } else { Step::Note { is_gone: true } };
             let next_step = if lease.policy.fails_over(at) { fail_over(&lease.owner) } else { None };
             next_step.unwrap_or(stays)
         }
@@ -104,7 +105,7 @@ fn next_step(
     }
 }
 
-impl Watch {
+impl LeaseTracker {
     /// Records which sites are live.
     pub fn observe(&mut self, seen: &SiteView<'_>, now: Duration) {
         let sites = self.leases.iter().flat_map(|lease| [lease.owner.as_str(), lease.given().1.site]);
@@ -138,20 +139,20 @@ impl Watch {
     }
 
     /// The leader balancer's state.
-    pub fn leaders(&mut self) -> &mut Leaders {
+    pub fn leaders(&mut self) -> &mut BalancerState {
         &mut self.leaders
     }
 
-    /// The next step of a hub's lease. `at` is wall-clock time; `silence_max` is the default failover timeout.
+    /// The next step of a hub's lease. `at` is wall-clock time; `timeout` is the default failover timeout.
     pub fn next(
         &mut self,
         lease: &Lease,
         known: &HubFacts<'_>,
         (now, at): (Duration, Timestamp),
-        silence_max: Duration,
+        timeout: Duration,
     ) -> Step {
-        let silence_max = lease.policy.silence_max().unwrap_or(silence_max);
-        let is_gone = |site: &str| self.silence.is_gone(site, now, silence_max);
+        let timeout = lease.policy.silence_max().unwrap_or(timeout);
+        let is_gone = |site: &str| self.silence.is_gone(site, now, timeout);
         // Some partitions may have lost their quorum with the site. The others must not wait forever.
         let since = self.no_target_since.get(&known.hub);
         let has_waited =
@@ -276,7 +277,8 @@ impl Raised {
 
 /// Raises a partition to the epoch of a move.
 pub fn raise(lease: &Lease, moving: &LeaseMove) -> RaiseEpoch {
-    let owner = if mutants::active("raised-for-the-old-owner") { lease.party() } else { moving.party() };
+    let owner =
+        if mutants::active("raised-for-the-old-owner") { lease.lease_owner() } else { moving.lease_owner() };
     let app = if mutants::active("raised-for-every-app") { "" } else { owner.app };
     let (owner, app) = (owner.site.to_owned(), app.to_owned());
     RaiseEpoch { lease: moving.epoch, owner, app, ..RaiseEpoch::default() }
@@ -312,8 +314,8 @@ mod tests {
 
     use engine::id::NodeId;
 
-    use super::super::sites::tests::node;
     use super::*;
+    use crate::liveness::sites::tests::node;
 
     fn lease(owner: &str, moving: Option<(&str, u64)>) -> Lease {
         let moving = moving.map(|(to, expires)| LeaseMove {
@@ -375,7 +377,7 @@ mod tests {
             leader_of: &|partition| (partition.0 == 0).then_some(NodeId(2)),
             has_workers_at: &|_| true,
         };
-        let mut watch = Watch::default();
+        let mut watch = LeaseTracker::default();
         watch.on_leases(vec![lease("west", None)], Duration::ZERO);
         watch.observe(
             &SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()),

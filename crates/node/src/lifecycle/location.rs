@@ -12,7 +12,8 @@ use platform::{Disk, Mode};
 use runtime::config::{Config, Loaded, Location, Origin};
 use runtime::observe::codes;
 
-use crate::catalog::catalog_cache::{cached_layout, replace};
+use crate::catalog::catalog_cache::cached_layout;
+use crate::system::files::replace;
 
 const FILE: &str = "location.json";
 /// Far above the largest valid location.

@@ -1,9 +1,7 @@
-//! Starts and stops a node: its threads, background tasks and stored location, and the checks before a planned stop.
+//! Builds, starts and stops a node, starts its background tasks and stores its location.
 
+mod assembly;
 pub mod background;
 pub mod location;
-pub(crate) mod shutdown;
-pub(crate) mod start;
-pub(crate) mod stop_check;
-pub(crate) mod threads;
-pub(crate) mod upgrade;
+mod shutdown;
+mod start;

@@ -1,4 +1,4 @@
-//! Transfers leadership before a graceful shutdown, so that no group waits for an election timeout.
+//! Stops a node. A graceful shutdown transfers leadership first, so that no group waits for an election timeout.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl Node {
         for hub in volatile_hubs(&self.catalog.cached(), me).iter().filter(|it| it.nodes.contains(&me)) {
             tracing::warn!(code = codes::STOP_ERASES_HUB.id, hub = %hub.name, "this stop erases a volatile hub");
         }
-        let connected = self.peer_handler.connected();
+        let connected = self.detector.connected();
         self.announce_leaving(&connected);
         let mut leaving = Vec::new();
         for (replica_handle, address) in self.registry.all() {
@@ -43,6 +43,19 @@ impl Node {
             tracing::info!("could not transfer the leadership of every partition in time");
         }
         self.announce_leaving(&connected);
+    }
+
+    /// Stops everything: nothing acknowledged is lost, and the next start has nothing to replay.
+    pub async fn stop(&self) -> Result<(), storage::Error> {
+        self.tasks.shut_down().await;
+        self.ready.send_replace(false);
+        let hubs = self.hub_registry.take_all();
+        for member in hubs.iter().flat_map(|hub| &hub.partitions) {
+            member.release().await;
+        }
+        self.catalog.member.release().await;
+        self.gateway.close();
+        self.storage.stop_threads().await
     }
 
     fn announce_leaving(&self, to: &BTreeSet<NodeId>) {

@@ -2,6 +2,8 @@
 //!
 //! Each page acquires a `peers::bulk` permit, so the caller must not already hold one.
 
+mod expression;
+mod matching;
 mod newest;
 mod page;
 mod search;
@@ -16,6 +18,8 @@ use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
 
+pub use self::expression::{Expression, Subject, status};
+pub use self::matching::{Found, Selection, entities_where};
 pub use self::newest::newest;
 use self::page::Part;
 pub use self::page::{Item, Page, Place};

@@ -44,8 +44,14 @@ pub async fn count(
         for partition in partitions {
             let mut after = from.after.clone().filter(|_| partition == from.partition);
             loop {
-                if reads == READS_MAX {
+                if reads >= READS_MAX {
                     return Ok((count, Some(Place { partition, after })));
+                }
+                if after.is_none()
+                    && let Some((indexed, queries)) = hub.count_in_index(partition, search).await?
+                {
+                    (count, reads) = (count + indexed, reads + queries);
+                    break;
                 }
                 reads += 1;
                 let found = hub.search(partition, search, after, None).await?;

@@ -2,22 +2,16 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http::{HeaderMap, HeaderValue, header};
+use reqwest::Client;
 use runtime::config::{OtlpProtocol, Tracing};
+use runtime::http_client;
 use runtime::observe::log::with_causes;
 use runtime::retry::Throttle;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
-
-type Pool = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 #[derive(Debug)]
 pub(super) enum ExportError {
@@ -27,27 +21,20 @@ pub(super) enum ExportError {
 }
 
 pub(super) struct Collector {
-    url: Uri,
+    url: String,
     protocol: OtlpProtocol,
     headers: HeaderMap,
-    connector: HttpsConnector<HttpConnector>,
+    tls: ClientConfig,
     /// Discarded after a timeout, because a hung HTTP/2 connection would be reused.
-    pool: Option<Pool>,
+    client: Option<Client>,
     pub(super) throttle: Throttle,
 }
 
 impl Collector {
     /// `None` if tracing is off.
     pub(super) fn new(config: &Tracing) -> Option<Self> {
-        let (url, mut roots) = (config.url()?, RootCertStore::empty());
-        if url.scheme_str() == Some("https") {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        let mut tls = ClientConfig::builder_with_provider(runtime::crypto::provider())
-            .with_safe_default_protocol_versions()
-            .expect("the provider supports TLS 1.2 and 1.3")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let url = config.url()?.to_string();
+        let mut tls = http_client::tls(http_client::authorities(url.starts_with("https://")));
         let mut headers = config.headers.clone();
         let content_type = match config.protocol {
             OtlpProtocol::Http => "application/x-protobuf",
@@ -58,34 +45,36 @@ impl Collector {
             }
         };
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(REQUEST_TIMEOUT / 2));
         Some(Self {
             url,
             protocol: config.protocol,
             headers,
-            connector: HttpsConnector::from((tcp, tls)),
-            pool: None,
+            tls,
+            client: None,
             throttle: Throttle::default(),
         })
     }
 
+    fn connect(&self) -> Client {
+        http_client::with_options(self.tls.clone(), |builder| {
+            let builder = builder.connect_timeout(REQUEST_TIMEOUT / 2);
+            match self.protocol {
+                OtlpProtocol::Http => builder,
+                OtlpProtocol::Grpc => builder.http2_prior_knowledge(),
+            }
+        })
+    }
+
     pub(super) async fn send(&mut self, message: &[u8]) -> Result<(), ExportError> {
-        let is_grpc = self.protocol == OtlpProtocol::Grpc;
-        let pool: Pool = match self.pool.take() {
-            Some(pool) => pool,
-            None => Client::builder(TokioExecutor::new()).http2_only(is_grpc).build(self.connector.clone()),
-        };
-        let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(&pool, message)).await;
-        self.pool = sent.is_ok().then_some(pool);
+        let client = self.client.take().unwrap_or_else(|| self.connect());
+        let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(&client, message)).await;
+        self.client = sent.is_ok().then_some(client);
         sent.unwrap_or_else(|_| {
             Err(ExportError::Retryable(format!("no response within {REQUEST_TIMEOUT:?}")))
         })
     }
 
-    fn request(&self, message: &[u8]) -> Request<Full<Bytes>> {
+    async fn exchange(&self, client: &Client, message: &[u8]) -> Result<(), ExportError> {
         let mut body: Vec<u8> = Vec::new();
         if self.protocol == OtlpProtocol::Grpc {
             // Uncompressed, and the length.
@@ -93,19 +82,11 @@ impl Collector {
             body.extend(u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes());
         }
         body.extend_from_slice(message);
-        let mut request = Request::new(Full::new(Bytes::from(body)));
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = self.url.clone();
-        *request.headers_mut() = self.headers.clone();
-        request
-    }
-
-    async fn exchange(&self, pool: &Pool, message: &[u8]) -> Result<(), ExportError> {
-        let response = pool.request(self.request(message)).await;
-        let (head, body) =
-            response.map_err(|error| ExportError::Retryable(with_causes(&error)))?.into_parts();
+        let response =
+            http_client::send(client.post(&self.url).headers(self.headers.clone()).body(body)).await;
+        let (head, body) = response.map_err(|error| ExportError::Retryable(with_causes(&error)))?;
         self.throttle.record(&head);
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok();
+        let body = http_client::read(body, RESPONSE_BYTES_MAX).await.ok();
         let why = format!("the collector responded with HTTP status {}", head.status);
         match head.status.as_u16() {
             200..=299 if self.protocol == OtlpProtocol::Grpc => {

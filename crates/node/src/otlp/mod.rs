@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use opentelemetry_proto::tonic::resource::v1::Resource;
+use peers::gateway::Gateway;
+use runtime::config::Config;
 use runtime::observe::codes;
 use runtime::observe::traces::{SpanData, Tracer};
 use runtime::retry::RetryPolicy;
@@ -16,7 +18,8 @@ use runtime::tasks::{Supervisor, Task};
 use tokio::time::{sleep, timeout};
 
 use self::client::{Collector, ExportError};
-use crate::Node;
+use crate::Platform;
+use crate::catalog::CatalogClient;
 
 /// How long spans accumulate before an export.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
@@ -26,20 +29,37 @@ const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_millis(400), Duration
 const FLUSH_WAIT: Duration = Duration::from_secs(1);
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Starts the export, if tracing is on. Once `producers` is cancelled, the task sends the remaining spans and ends.
-pub fn spawn(node: &Arc<Node>, tasks: &Supervisor, producers: &Supervisor) {
-    let producers = producers.clone();
-    tasks.spawn("trace export", node, move |node, task| run(node, task, producers.cancelled()));
+/// The task that exports spans.
+#[derive(Debug)]
+pub(crate) struct TraceExport {
+    pub(crate) config: Arc<Config>,
+    pub(crate) platform: Platform,
+    pub(crate) tracer: Option<Arc<Tracer>>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) catalog: Arc<CatalogClient>,
 }
 
-async fn run(node: Arc<Node>, task: Task, stop: impl Future<Output = ()>) {
-    let config = &node.config().tracing;
+/// Starts the export, if tracing is on. Once `producers` is cancelled, the task sends the remaining spans and ends.
+pub(crate) fn spawn(export: &Arc<TraceExport>, tasks: &Supervisor, producers: &Supervisor) {
+    let producers = producers.clone();
+    tasks.spawn("trace export", export, move |export, task| run(export, task, producers.cancelled()));
+}
+
+async fn run(export: Arc<TraceExport>, task: Task, stop: impl Future<Output = ()>) {
+    let config = &export.config.tracing;
     for variable in &config.ignored_variables {
         tracing::warn!(code = codes::TRACES_NOT_EXPORTED.id, %variable, "ignoring an invalid or unsupported value");
     }
-    let (Some(tracer), Some(collector)) = (node.tracer(), Collector::new(config)) else { return };
-    let mut exporter =
-        Exporter { node: &node, task, tracer, collector, pending: Vec::new(), dropped: 0, warned_at: None };
+    let (Some(tracer), Some(collector)) = (export.tracer.as_ref(), Collector::new(config)) else { return };
+    let mut exporter = Exporter {
+        export: &export,
+        task,
+        tracer,
+        collector,
+        pending: Vec::new(),
+        dropped: 0,
+        warned_at: None,
+    };
     tokio::select! {
         biased;
         () = stop => {}
@@ -49,7 +69,7 @@ async fn run(node: Arc<Node>, task: Task, stop: impl Future<Output = ()>) {
 }
 
 struct Exporter<'a> {
-    node: &'a Node,
+    export: &'a TraceExport,
     task: Task,
     tracer: &'a Tracer,
     collector: Collector,
@@ -85,7 +105,7 @@ impl Exporter<'_> {
 
     /// Sends the first `count` pending spans until the collector accepts or rejects them.
     async fn export(&mut self, count: usize) {
-        let seed = self.node.platform().entropy.next_u64();
+        let seed = self.export.platform.entropy.next_u64();
         let body = encode::request(self.resource(), &self.pending[..count], seed);
         for failures in 1..u32::MAX {
             let sent = self.collector.send(&body).await;
@@ -102,14 +122,14 @@ impl Exporter<'_> {
     }
 
     fn resource(&self) -> Resource {
-        let (layout, id) = (self.node.catalog().cached(), self.node.gateway().me());
+        let (layout, id) = (self.export.catalog.cached(), self.export.gateway.me());
         let name = layout.node(id).map_or_else(|| format!("node-{id}"), |it| it.name.clone());
-        encode::resource(self.node.config(), &name)
+        encode::resource(&self.export.config, &name)
     }
 
     fn warn(&mut self, why: &str) {
         self.task.failed(&why);
-        let now = self.node.platform().clock.monotonic();
+        let now = self.export.platform.clock.monotonic();
         if self.warned_at.is_none_or(|at| now >= at + WARN_INTERVAL) {
             self.warned_at = Some(now);
             tracing::warn!(

@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use engine::event::{EventKind, HistoryEvent};
 use engine::id::{Epoch, InstanceId, LogId};
-use engine::partition::command::{Command, Entry, Moment, RaiseEvent, RequestId, StartOrchestration};
+use engine::partition::command::{Command, Entry, RaiseEvent, RequestId, StartOrchestration};
 use engine::partition::effect::{Effect, Reply};
 use engine::partition::{try_apply, view};
 use engine::rows::WorkingSet;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use partition::messages::Unavailable;
 use platform::Clock as _;
 use platform::fault::{Restart, SimClock, SimDisk, SimEntropy};
 use prost::Message as _;
 
-use super::sending::settle;
 use super::store::{Attempt, Ended, LIMITS, Store, Write, WriteStatus};
+use crate::queued::outcome::settle;
 
 const SEEDS: u64 = 60;
 const STEPS: u64 = 80;
@@ -66,7 +66,8 @@ impl World {
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
         let seconds = i64::try_from(self.clock.wall().as_secs()).expect("a time of day");
-        let entry = Entry { at: Moment { seconds, nanos: 0 }, cluster_version: 0, command: Some(command) };
+        let entry =
+            Entry { at: StoredTimestamp { seconds, nanos: 0 }, cluster_version: 0, command: Some(command) };
         loop {
             let needs = match try_apply(&mut self.partition, id, &entry) {
                 Ok(effects) => {
@@ -107,7 +108,14 @@ impl World {
         let name = number.to_string();
         self.accepted.entry(instance).or_default().push(name.clone());
         let request = Some(RequestId { source: format!("{number:032x}"), counter: 0 });
-        let command = RaiseEvent { instance: instance.to_owned(), request, name: name.clone(), input: None };
+        let command = RaiseEvent {
+            instance: instance.to_owned(),
+            request,
+            name: name.clone(),
+            input: None,
+            or_start: None,
+            caller: String::new(),
+        };
         let command = Command::RaiseEvent(command);
         let mut write = Write { hub: PLACE.0, instance: instance.to_owned(), ..Write::default() };
         if !self.store.is_behind(&write, self.is_led) {

@@ -11,12 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::limits::REQUEST_WINDOW_SECONDS;
-use engine::partition::command::{Command, Entry, Moment, RequestId};
+use engine::partition::command::{Command, Entry, RequestId};
+use engine::time::StoredTimestamp;
 use partition::mutants;
 use platform::{Clock, Disk};
 use prost::Message as _;
 use runtime::observe::codes;
 use storage::tables::Options;
+use storage::tables::Rewritten;
+use storage::tables::snapshot::Rows;
 use storage::{Applied, Batch, Durability, Tables};
 
 /// The queue's file, relative to the data directory.
@@ -28,12 +31,12 @@ const ENDED_MAX: usize = 1_000;
 
 /// The queue's capacity.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
-    pub(super) writes: usize,
-    pub(super) bytes: u64,
+pub(crate) struct Limits {
+    pub(crate) writes: usize,
+    pub(crate) bytes: u64,
 }
 
-pub(super) const LIMITS: Limits = Limits { writes: 10_000, bytes: 64 << 20 };
+pub(crate) const LIMITS: Limits = Limits { writes: 10_000, bytes: 64 << 20 };
 
 /// A queued write without its command. Times are milliseconds since 1970 by this node's clock.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -133,17 +136,17 @@ fn file(error: storage::Error) -> QueueError {
 
 /// A write that is being sent.
 #[derive(Debug)]
-pub(super) struct Attempt {
-    pub(super) number: u64,
-    pub(super) instance: String,
-    pub(super) command: Command,
+pub(crate) struct Attempt {
+    pub(crate) number: u64,
+    pub(crate) instance: String,
+    pub(crate) command: Command,
     /// Whether all earlier attempts, if any, certainly failed.
-    pub(super) is_first: bool,
+    pub(crate) is_first: bool,
 }
 
 /// The durable write queue. Its methods block on disk I/O.
 #[derive(Debug)]
-pub(super) struct Store {
+pub(crate) struct Store {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     clock: Arc<dyn Clock>,
@@ -161,7 +164,7 @@ pub(super) struct Store {
 
 impl Store {
     /// Loads the queue. An unreadable file is left untouched and disables queueing.
-    pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>, limits: Limits) -> Self {
+    pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>, limits: Limits) -> Self {
         let (path, opened) = (data_dir.join(FILE), (clock.wall(), clock.monotonic()));
         let (tables, error, writes, unmeasured) = (None, None, BTreeMap::new(), BTreeSet::new());
         let mut store =
@@ -176,7 +179,7 @@ impl Store {
     }
 
     /// Call once the clock shows cluster time, by which deduplication expires. Earlier attempts then have a known age.
-    pub(super) fn trust_clock(&mut self) {
+    pub(crate) fn trust_clock(&mut self) {
         if !std::mem::take(&mut self.unmeasured).is_empty() {
             // The clock falls back to local time if the seed nodes become unreachable.
             self.opened = (Duration::from_millis(self.now_ms()), self.clock.monotonic());
@@ -199,7 +202,7 @@ impl Store {
     }
 
     /// Persists unknown outcomes, so that they stay unknown if the clock catches up with a future attempt time.
-    pub(super) fn persist_unknown_outcomes(&mut self) -> Result<(), QueueError> {
+    pub(crate) fn persist_unknown_outcomes(&mut self) -> Result<(), QueueError> {
         let now = self.now_ms();
         let is_new =
             |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == WriteStatus::Undecided;
@@ -210,25 +213,25 @@ impl Store {
     }
 
     /// Wall-clock time that ignores backward adjustments since the node started.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         let (wall, monotonic) = self.opened;
         let steady = wall + self.clock.monotonic().saturating_sub(monotonic);
         u64::try_from(self.clock.wall().max(steady).as_millis()).unwrap_or(u64::MAX)
     }
 
     /// The fault that prevents queueing and sending, if any.
-    pub(super) fn fault(&self) -> Option<&QueueError> {
+    pub(crate) fn fault(&self) -> Option<&QueueError> {
         self.fault.as_ref()
     }
 
     /// All stored writes, by number.
-    pub(super) fn list(&self) -> Vec<(u64, Write, WriteStatus)> {
+    pub(crate) fn list(&self) -> Vec<(u64, Write, WriteStatus)> {
         let now = self.now_ms();
         self.writes.iter().map(|(number, write)| (*number, write.clone(), write.standing(now))).collect()
     }
 
     /// The numbers of the writes whose status matches `so`.
-    pub(super) fn numbers(&self, so: impl Fn(WriteStatus) -> bool) -> impl Iterator<Item = u64> {
+    pub(crate) fn numbers(&self, so: impl Fn(WriteStatus) -> bool) -> impl Iterator<Item = u64> {
         let now = self.now_ms();
         self.writes.iter().filter(move |(_, write)| so(write.standing(now))).map(|(number, _)| *number)
     }
@@ -239,7 +242,7 @@ impl Store {
 
     /// Whether a new write must queue behind others: those of its instance, to preserve order, or those of its
     /// partition while that has no leader, since they have already failed to reach one.
-    pub(super) fn is_behind(&self, new: &Write, is_led: bool) -> bool {
+    pub(crate) fn is_behind(&self, new: &Write, is_led: bool) -> bool {
         let is_before = |write: &Write| {
             write.hub == new.hub
                 && (write.instance == new.instance || (!is_led && write.partition == new.partition))
@@ -271,13 +274,13 @@ impl Store {
     }
 
     /// Queues a write durably and returns its number. A retry gets the original's number.
-    pub(super) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, QueueError> {
+    pub(crate) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, QueueError> {
         write.request = command.request_mut().and_then(|request| request.clone());
         write.fingerprint = command.fingerprint();
         if let Some(number) = self.repeated(&write) {
             return Ok(number);
         }
-        let moment = Moment { seconds: 0, nanos: 0 };
+        let moment = StoredTimestamp { seconds: 0, nanos: 0 };
         let command =
             Bytes::from(Entry { at: moment, cluster_version: 0, command: Some(command) }.encode_to_vec());
         write.bytes = u64::try_from(command.len()).unwrap_or(u64::MAX);
@@ -292,12 +295,12 @@ impl Store {
     }
 
     /// Partitions with pending writes.
-    pub(super) fn places(&self) -> BTreeSet<(u32, u32)> {
+    pub(crate) fn places(&self) -> BTreeSet<(u32, u32)> {
         self.open_writes().map(|(_, write)| (write.hub, write.partition)).collect()
     }
 
     /// A partition's starts whose outcome is unknown.
-    pub(super) fn undecided_starts(&self, place: (u32, u32)) -> Vec<(u64, Write)> {
+    pub(crate) fn undecided_starts(&self, place: (u32, u32)) -> Vec<(u64, Write)> {
         let now = self.now_ms();
         let starts = self.open_writes().filter(|(_, write)| {
             (write.hub, write.partition) == place
@@ -322,7 +325,7 @@ impl Store {
 
     /// Begins an attempt at a partition's next write, skipping the instances in `begun`. From then on the write counts
     /// as possibly applied.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         place: (u32, u32),
         begun: &[Attempt],
@@ -340,7 +343,7 @@ impl Store {
         Ok(Some(Attempt { number, instance, command: self.command(number)?, is_first }))
     }
 
-    pub(super) fn command(&self, number: u64) -> Result<Command, QueueError> {
+    pub(crate) fn command(&self, number: u64) -> Result<Command, QueueError> {
         let lost = || QueueError::File(format!("the command of write {number} is missing"));
         let tables = self.tables.as_ref().ok_or_else(lost)?;
         let stored = tables.get(&key(b'c', number)).map_err(file)?.ok_or_else(lost)?;
@@ -348,14 +351,14 @@ impl Store {
     }
 
     /// Marks a write as not applied, to be sent once its partition has a leader. `false` if it is not pending.
-    pub(super) fn retry(&mut self, number: u64) -> Result<bool, QueueError> {
+    pub(crate) fn retry(&mut self, number: u64) -> Result<bool, QueueError> {
         let exists = self.change(number, |write| write.unsure_ms = None)?;
         self.unmeasured.remove(&number);
         Ok(exists)
     }
 
     /// Records that an attempt may have succeeded, even if an operator decided otherwise while it was in flight.
-    pub(super) fn mark_outcome_unknown(&mut self, number: u64) -> Result<(), QueueError> {
+    pub(crate) fn mark_outcome_unknown(&mut self, number: u64) -> Result<(), QueueError> {
         if self.writes.get(&number).is_some_and(|write| write.unsure_ms.is_none()) {
             // It was already too old to retry when the operator decided.
             self.change(number, |write| write.unsure_ms = Some(0))?;
@@ -364,7 +367,7 @@ impl Store {
     }
 
     /// Records an operator's finding that a write was not applied. Ignored while an attempt may be in flight.
-    pub(super) fn decide(&mut self, number: u64) -> Result<bool, QueueError> {
+    pub(crate) fn decide(&mut self, number: u64) -> Result<bool, QueueError> {
         match self.writes.get(&number).map(|write| write.standing(self.now_ms())) {
             Some(WriteStatus::Undecided) => self.retry(number),
             Some(WriteStatus::Waiting) => Ok(true),
@@ -373,7 +376,7 @@ impl Store {
     }
 
     /// Finishes a write. `false` if no such write is pending.
-    pub(super) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, QueueError> {
+    pub(crate) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, QueueError> {
         self.change(number, |write| {
             if ended == Ended::Refused {
                 // Log it: only recent outcomes are retained, and the caller assumes success.
@@ -395,10 +398,28 @@ impl Store {
     }
 
     /// Refuses all pending writes of a partition.
-    pub(super) fn refuse_all(&mut self, place: (u32, u32), why: &str) -> Result<(), QueueError> {
+    pub(crate) fn refuse_all(&mut self, place: (u32, u32), why: &str) -> Result<(), QueueError> {
         let of_place = self.open_writes().filter(|(_, write)| (write.hub, write.partition) == place);
         let numbers: Vec<u64> = of_place.map(|(number, _)| number).collect();
         numbers.into_iter().try_for_each(|number| self.end(number, Ended::Refused, why.to_owned()).map(drop))
+    }
+
+    /// Forgets the matching writes, finished or not, and rewrites the file, which keeps the bytes of sent commands.
+    pub(crate) fn erase(&mut self, is_erased: impl Fn(&Write) -> bool) -> Result<(), QueueError> {
+        if let Some(cause) = &self.fault {
+            return Err(cause.clone());
+        }
+        let Some(tables) = self.tables.take().map(Arc::new) else { return Ok(()) };
+        let numbers = self.writes.iter().filter(|(_, write)| is_erased(write)).map(|(number, _)| *number);
+        let writes = numbers.flat_map(|it| [(key(b'c', it), None), (key(b'w', it), None)]).collect();
+        let applied = Applied { index: self.last, ..Applied::default() };
+        let rewritten = tables
+            .store(Batch { writes, applied }, Durability::Checkpoint)
+            .and_then(|()| Rewritten::of(Rows::of(&tables)?)?.adopt().map(drop));
+        drop(tables);
+        self.writes.clear();
+        self.fault = self.read().err();
+        rewritten.map_err(file)
     }
 
     fn change(&mut self, number: u64, how: impl FnOnce(&mut Write)) -> Result<bool, QueueError> {
@@ -715,7 +736,7 @@ mod tests {
         world.clock.advance(Duration::from_millis(KNOWN_MS));
         assert_eq!(store.decide(1), Ok(true));
         let unknown = Err(partition::messages::Unavailable::Unknown);
-        assert_eq!(crate::queued::sending::settle(&mut store, 1, false, unknown), Ok(false));
+        assert_eq!(crate::queued::outcome::settle(&mut store, 1, false, unknown), Ok(false));
         assert_eq!(standings(&store), [WriteStatus::Undecided]);
     }
 

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use control::replicas::{ReplicaSpec, replica_to_open};
+use control::replicas::{ReplicaSpec, place_of, replica_to_open};
+use engine::catalog::CATALOG;
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::Disk;
 use replication::{CorruptReplica, LogId, ReplicaId};
@@ -18,10 +19,9 @@ use storage::tables::snapshot;
 use storage::{GroupKey, SurvivingTail};
 use tokio::sync::Notify;
 
-use crate::Node;
 use crate::catalog::layout::Layout;
-use crate::cluster::Broken;
-use crate::replicas::opening::{CATALOG, place_of};
+use crate::replicas::Replicas;
+use crate::replicas::closed::ClosedReason;
 
 /// The local replicas whose log is corrupt.
 #[derive(Debug, Default)]
@@ -78,15 +78,15 @@ impl CorruptReplicas {
     }
 }
 
-impl Node {
+impl Replicas {
     /// Wipes and reopens covered replicas. Never returns. Candidates repeat their requests, so a failed attempt needs
     /// no retry of its own.
     pub(crate) async fn resync_corrupt_replicas(&self) {
-        let corrupt_replicas = &self.peer_handler.corrupt_replicas;
+        let corrupt_replicas = &self.corrupt_replicas;
         loop {
             corrupt_replicas.covered.notified().await;
             for (key, floor) in corrupt_replicas.take_covered() {
-                if self.peer_handler.unopened().contains(&(key, Broken::Damaged(key))) {
+                if self.closed.unopened().contains(&(key, ClosedReason::Damaged(key))) {
                     self.wipe_and_resync(key, floor);
                 }
             }
@@ -96,21 +96,22 @@ impl Node {
     fn wipe_and_resync(&self, key: GroupKey, floor: LogId) {
         let (layout, place @ (id, partition)) = (self.catalog.cached(), place_of(key));
         let hub = layout.hubs.iter().find(|hub| hub.id == id);
-        let Some(replica_spec) = resync_spec(&layout, key, self.gateway().me(), self.leader_of(place)) else {
+        let Some(replica_spec) = resync_spec(&layout, key, self.gateway.me(), self.gateway.leader_of(place))
+        else {
             return;
         };
         if (hub.is_none() && id != CATALOG) || self.check_lineage(key).is_err() {
             return;
         }
-        let path = self.tables_path(key);
+        let path = self.storage.tables_path(key);
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
         }
-        self.peer_handler.mark_repaired(place);
+        self.closed.mark_repaired(place);
         self.open_replica(place, &replica_spec, hub);
-        if self.registry.get(id, partition).is_none() && !self.peer_handler.is_broken(id, partition) {
+        if self.registry.get(id, partition).is_none() && !self.closed.must_stay_closed(id, partition) {
             // For example, the disk is full.
-            return self.peer_handler.broke(place, Broken::Damaged(key));
+            return self.closed.keep_closed(place, ClosedReason::Damaged(key));
         }
         self.metrics.partitions.halted.dec();
         tracing::warn!(

@@ -5,6 +5,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
+use control::replicas::place_of;
 use engine::catalog::PlacementView;
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::recovery::{Condition, Evidence, Survivors};
@@ -17,13 +18,12 @@ use prost::Message;
 use storage::{Applied, GroupKey};
 use tokio::time::timeout;
 
-use super::opening::place_of;
-use crate::Node;
-use crate::cluster::Broken;
+use crate::node_storage::volatile::LOST_REPLICA;
+use crate::replicas::Replicas;
+use crate::replicas::closed::ClosedReason;
+use crate::replicas::inspector::GroupInspector;
 
 const CALL: NodeCall<Request, Report> = NodeCall::protobuf(Service::Evidence);
-/// The first cluster version that supports node calls.
-pub(crate) const NODE_CALLS_SINCE: u32 = 5;
 
 /// The `damage` of a paused replica.
 pub const PAUSED: &str = "an injected fault keeps it closed; see `outlast fault list`";
@@ -117,46 +117,20 @@ struct ReplicaReport {
     checkpoint: Option<u64>,
 }
 
-impl Node {
-    /// Asks every reachable node for its replicas of `groups`, and returns after `within` at the latest.
-    pub async fn collect_evidence(&self, groups: &[Group], within: Duration) -> Collected {
-        // A node with one stalled runner must have time left to report its other replicas.
-        let wait_ms = u32::try_from((within * 2 / 3).as_millis()).unwrap_or(u32::MAX);
-        let request = Request { groups: groups.iter().copied().map(GroupId::of).collect(), wait_ms };
-        let (request, me) = (&request, self.gateway().me());
-        let (connected, nodes) = (self.peer_handler.connected(), self.catalog.cached().nodes.clone());
-        let absent = self.absent(&nodes);
-        let live = nodes.iter().map(|node| node.id).filter(|node| !absent.is_silent(*node));
-        let unanswered = live.chain(connected.iter().copied()).chain([me]).collect();
-        let calls = connected.into_iter().map(|node| async move {
-            if self.peer_handler.is_older(node, NODE_CALLS_SINCE) {
-                return None;
-            }
-            Some((node, CALL.call(self.gateway(), node, request, within).await?))
-        });
-        let (others, own) = tokio::join!(biased; join_all(calls), self.report_replicas(request.clone()));
-        let mut collected = Collected { unanswered, ..Collected::default() };
-        others
-            .into_iter()
-            .flatten()
-            .chain([(me, own)])
-            .for_each(|(node, report)| collected.add(node, report));
-        collected
-    }
-
-    /// Answers [`Self::collect_evidence`] of other nodes. Never returns.
+impl Replicas {
+    /// Answers [`GroupInspector::collect_evidence`] of other nodes. Never returns.
     pub(crate) async fn serve_evidence(&self) {
-        CALL.serve(self.gateway(), |request| self.report_replicas(request)).await;
+        CALL.serve(&self.gateway, |request| self.report_replicas(request)).await;
     }
 
     async fn report_replicas(&self, Request { groups, wait_ms }: Request) -> Report {
         let groups: BTreeSet<Group> = groups.into_iter().map(GroupId::key).collect();
-        let (mut opening, me) = (self.peer_handler.opening.subscribe(), self.gateway().me());
+        let (mut opening, me) = (self.opening.subscribe(), self.gateway.me());
         let (is_changing, mut closed, open) = {
             // No replica starts to open while this is held.
             let settled = opening.wait_for(|it| it.is_disjoint(&groups));
             let settled = timeout(Duration::from_millis((wait_ms / 3).into()), settled).await;
-            let is_restarting = groups.iter().any(|group| self.peer_handler.is_restarting(*group));
+            let is_restarting = groups.iter().any(|group| self.closed.is_restarting(*group));
             let closed = self.closed_replicas(&groups);
             let open = groups.iter().filter_map(|(hub, partition)| self.registry.get(*hub, *partition));
             (is_restarting || settled.is_err(), closed, Vec::from_iter(open))
@@ -203,27 +177,23 @@ impl Node {
             damage,
             ..Evidence::default()
         };
-        let (unopened, mut found) = (self.peer_handler.unopened(), BTreeMap::new());
-        let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
+        let (unopened, mut found) = (self.closed.unopened(), BTreeMap::new());
+        let recovered = self.storage.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, log) in recovered.iter().filter(|(key, _)| groups.contains(&place_of(**key))) {
-            if self.peer_handler.paused(place_of(*key)).is_some() {
+            if self.closed.paused(place_of(*key)).is_some() {
                 found.insert(*key, unusable(*key, PAUSED.to_owned()));
                 continue;
             }
             let replication::LogId { term, index } = replication::Group::compacted(log);
-            let read = evidence::of_log(
-                self.gateway().me(),
-                *key,
-                log,
-                &Applied { index, term, meta: Bytes::new() },
-            );
+            let read =
+                evidence::of_log(self.gateway.me(), *key, log, &Applied { index, term, meta: Bytes::new() });
             found.insert(*key, read.unwrap_or_else(|why| unusable(*key, why.to_string())));
         }
         for (key, why) in unopened.into_iter().filter(|(key, _)| groups.contains(&place_of(*key))) {
             let evidence = found.entry(key).or_insert_with(|| unusable(key, String::new()));
-            if self.volatile.is_lost(key) {
-                super::volatile::LOST_REPLICA.clone_into(&mut evidence.damage);
-            } else if why != Broken::Damaged(key) {
+            if self.storage.volatile.is_lost(key) {
+                LOST_REPLICA.clone_into(&mut evidence.damage);
+            } else if why != ClosedReason::Damaged(key) {
                 "it failed to open; the node's log has the cause".clone_into(&mut evidence.damage);
             } else if evidence.condition() == Condition::Unusable {
                 "its Raft log is corrupt".clone_into(&mut evidence.damage);
@@ -239,5 +209,31 @@ fn mark_rows_damaged(evidence: &mut Evidence) {
     evidence.set_condition(Condition::RowsDamaged);
     if evidence.damage.is_empty() {
         "its table file is corrupt".clone_into(&mut evidence.damage);
+    }
+}
+
+impl GroupInspector {
+    /// Asks every reachable node for its replicas of `groups`, and returns after `within` at the latest.
+    pub async fn collect_evidence(&self, groups: &[Group], within: Duration) -> Collected {
+        // A node with one stalled runner must have time left to report its other replicas.
+        let wait_ms = u32::try_from((within * 2 / 3).as_millis()).unwrap_or(u32::MAX);
+        let request = Request { groups: groups.iter().copied().map(GroupId::of).collect(), wait_ms };
+        let (request, me) = (&request, self.gateway.me());
+        let (connected, nodes) = (self.detector.connected(), self.catalog.cached().nodes.clone());
+        let absent = self.detector.absent(&nodes);
+        let live = nodes.iter().map(|node| node.id).filter(|node| !absent.is_silent(*node));
+        let unanswered = live.chain(connected.iter().copied()).chain([me]).collect();
+        let calls = connected
+            .into_iter()
+            .map(|node| async move { Some((node, CALL.call(&self.gateway, node, request, within).await?)) });
+        let (others, own) =
+            tokio::join!(biased; join_all(calls), self.replicas.report_replicas(request.clone()));
+        let mut collected = Collected { unanswered, ..Collected::default() };
+        others
+            .into_iter()
+            .flatten()
+            .chain([(me, own)])
+            .for_each(|(node, report)| collected.add(node, report));
+        collected
     }
 }

@@ -3,30 +3,15 @@
 //! The table is renamed into place before the Raft log is created. A crash in between leaves a table at the founding
 //! position without a log, and the next start founds the group again: nothing was acknowledged yet.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use control::replicas::ReplicaSpec;
 use engine::catalog::backup::Origin;
-use engine::id::{HubId, Lineage, PartitionId};
+use engine::id::PartitionId;
 use partition::core::Halt;
 use partition::mutants;
 use replication::{Config, Group, LogId};
 use storage::GroupLog;
-
-use super::opening::tables_name;
-use crate::Node;
-
-impl Node {
-    /// The directory for table files that are being built from a backup.
-    pub fn staging_dir(&self) -> PathBuf {
-        self.config.node.data_dir.join("staging")
-    }
-
-    /// Where a restore builds a partition's table. A table file records its own name, so this is the final one.
-    pub fn staged_path(&self, hub: HubId, partition: PartitionId, lineage: Lineage) -> PathBuf {
-        self.staging_dir().join(tables_name(hub, partition, lineage))
-    }
-}
 
 /// The index that a replica's staged table must have, if the replica is a founder without a Raft log.
 pub fn founding_index(

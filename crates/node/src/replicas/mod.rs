@@ -1,47 +1,79 @@
-//! Opens, updates, closes and removes this node's replicas, and queries their leaders.
+//! Opens, updates, closes and removes this node's replicas.
+//!
+//! [`restart`] restarts and pauses one, and [`inspector`] queries the replicas and leaders of any group.
 
-pub mod budget;
+pub(crate) mod closed;
 pub mod corrupt_replicas;
-pub(crate) mod disk_space;
+pub mod erasure;
 pub mod evidence;
 pub mod founding;
-pub(crate) mod member;
+pub mod inspector;
 pub(crate) mod opening;
-pub mod repair;
+mod repair;
 pub mod restart;
-pub mod scrubber;
 pub mod seal_files;
 pub(crate) mod sealing;
-pub mod store_writer;
-pub(crate) mod volatile;
+mod stop_check;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use control::protocol::{MembersQuery, MembersReport};
 use control::replicas::{ReplicaSpec, place_of};
-use engine::catalog::{HubView, Mode, PlacementView};
-use engine::id::NodeId;
+use engine::catalog::{CATALOG, HubView, Mode, PlacementView};
+use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
-use futures_util::future::join_all;
 use partition::machine::Machine;
 use partition::messages::{Event, Unavailable};
-use partition::query;
+use partition::registry::ReplicaRegistry;
 use partition::replica::MembersWanted;
+use peers::gateway::Gateway;
+use runtime::config::Config;
+use runtime::observe::metrics::Metrics;
 use storage::{Applied, GroupKey};
+use tokio::sync::watch;
 
-use crate::Node;
-use crate::cluster::Broken;
-use crate::replicas::opening::stays_closed;
+use self::closed::{ClosedReason, ClosedReasons};
+use self::corrupt_replicas::CorruptReplicas;
+use self::opening::stays_closed;
+use self::sealing::EndedReplicas;
+use crate::catalog::CatalogClient;
+use crate::group::GroupHandle;
+use crate::hub::registry::HubRegistry;
+use crate::node_lease::NodeLease;
+use crate::node_storage::NodeStorage;
+use crate::runners::Runners;
+use crate::time::TrustedTime;
+use crate::wakeups::Wakeups;
+use crate::{Platform, StartError};
 
-/// How long a leader may take to report its group's members.
-const MEMBERS_WAIT: Duration = Duration::from_secs(1);
+/// The life cycle of this node's replicas. The registry lists those that are open.
+#[derive(Debug)]
+pub struct Replicas {
+    pub(crate) config: Arc<Config>,
+    pub(crate) platform: Platform,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) registry: ReplicaRegistry,
+    pub(crate) wakeups: Arc<Wakeups>,
+    pub(crate) node_lease: Arc<NodeLease>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) runners: Arc<Runners>,
+    pub(crate) storage: Arc<NodeStorage>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
+    pub(crate) closed: ClosedReasons,
+    /// Partitions whose replica here is opening. Its log is then neither among the recovered ones nor in the registry.
+    pub(crate) opening: watch::Sender<BTreeSet<Group>>,
+    /// The salvaged state of closed replicas with a corrupt log.
+    pub(crate) corrupt_replicas: Arc<CorruptReplicas>,
+    /// The replicas of ended lineages that are not quarantined yet.
+    pub(crate) ended: EndedReplicas,
+}
 
-impl Node {
+impl Replicas {
     /// Opens a replica and attaches it to its hub. `hub` is `None` for the catalog.
     pub(crate) fn open_replica(&self, (id, partition): Group, spec: &ReplicaSpec, hub: Option<&HubView>) {
-        let open_here = hub.and_then(|hub| self.hub_here(hub.id));
+        let open_here = hub.and_then(|hub| self.hub_registry.open_or_closed(hub.id));
         let (machine, links, mode) = match (&open_here, hub) {
             (Some(open), Some(hub)) => (
                 Machine::Partition { id: partition, of: hub.partitions },
@@ -51,7 +83,7 @@ impl Node {
             (None, Some(_)) => return,
             (_, None) => (Machine::Catalog, None, Mode::Conservative),
         };
-        let _opening = self.peer_handler.leasing.lock_opening();
+        let _opening = self.node_lease.lock_opening();
         // A restart may have opened it since the caller checked. Its log is handed out only once.
         if self.registry.get(id, partition).is_some() {
             return;
@@ -69,8 +101,8 @@ impl Node {
     }
 
     /// Closes the local replica of a group until the node restarts. Its data stays on disk.
-    pub(crate) async fn close_replica(&self, group: Group, why: Broken) {
-        self.peer_handler.broke(group, why);
+    pub(crate) async fn close_replica(&self, group: Group, why: ClosedReason) {
+        self.closed.keep_closed(group, why);
         self.release_replica(group).await;
     }
 
@@ -99,7 +131,7 @@ impl Node {
     }
 
     pub(crate) async fn remove_replica(&self, key: GroupKey) {
-        let _not_restarting = self.changing_hubs.lock().await;
+        let _not_restarting = self.hub_registry.changing.lock().await;
         let Some((replica, _)) = self.registry.find(key) else { return };
         let (group, halted) = (place_of(key), &self.metrics.partitions.halted);
         tracing::info!(hub = group.0.0, partition = group.1.0, replica = key.replica, "removing a replica");
@@ -109,31 +141,38 @@ impl Node {
             // It counts as halted until its tables have been moved.
             halted.inc();
             self.quarantine(key);
-        } else if !tokio::task::block_in_place(|| self.forget(&[key])) {
+        } else if !tokio::task::block_in_place(|| self.storage.delete_replicas(&[key])) {
             // The next replica here would open the leftover tables as its own. Repair retries the removal.
             halted.inc();
-            self.peer_handler.broke(group, Broken::Failed(key));
+            self.closed.keep_closed(group, ClosedReason::Failed(key));
         }
         // The catalog may already have placed a new replica here.
-        self.peer_handler.moved.notify_one();
+        self.wakeups.reconciler.notify_one();
     }
 
-    pub(crate) async fn query_members(&self, queries: Vec<MembersQuery>) -> Vec<control::Event> {
-        let reports = join_all(queries.iter().map(|query| self.members_soon(*query))).await;
-        queries.into_iter().zip(reports).filter_map(|(query, report)| query.response(report)).collect()
+    /// Every hub that has state on this node.
+    pub(crate) fn stored_hubs(&self) -> BTreeSet<HubId> {
+        let open = self.hub_registry.list().into_iter().map(|hub| hub.id);
+        let closed: Vec<HubId> = self.hub_registry.closed().keys().copied().collect();
+        let recovered = self.storage.recovered_of(|_| true).into_iter().map(|key| place_of(key).0);
+        let unopened = self.closed.unopened().into_iter().map(|(key, _)| place_of(key).0);
+        open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
-    async fn members_soon(&self, query: MembersQuery) -> Option<MembersReport> {
-        // Only a repair is worth waiting for an election.
-        if !matches!(query, MembersQuery::Repair(..)) {
-            self.leader_of(query.group())?;
+    /// The handle of a local hub's partition, or of the catalog.
+    pub(crate) fn member_of(&self, hub: HubId, partition: PartitionId) -> Result<GroupHandle, Unavailable> {
+        if hub == CATALOG {
+            return Ok(self.catalog.member.clone());
         }
-        tokio::time::timeout(MEMBERS_WAIT, self.members_following(query.group())).await.ok()?.ok()
+        self.hub_registry.open_or_closed(hub).ok_or(Unavailable::NotLeading)?.member(partition).cloned()
     }
 
-    /// Queries a group's leader for its members and their replication progress.
-    pub async fn members_following(&self, (hub, partition): Group) -> Result<MembersReport, Unavailable> {
-        let member = self.member_of(hub, partition)?;
-        member.route.query(&self.catalog.admission, query::Members).await
+    /// If this node has a catalog replica, waits until the catalog has a leader. A new catalog is durable from then
+    /// on.
+    pub async fn has_founded(&self) -> Result<(), StartError> {
+        if self.registry.get(CATALOG, PartitionId(0)).is_some() {
+            self.catalog.member.route.leads().await.map_err(StartError::Catalog)?;
+        }
+        Ok(())
     }
 }

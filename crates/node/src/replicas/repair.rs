@@ -1,20 +1,18 @@
 //! Deletes and quarantines the data of local replicas. [`control::repair`] decides when a faulty replica is replaced.
 
-use std::sync::PoisonError;
-
-pub use control::repair::without;
+use control::replicas::place_of;
 use engine::id::HubId;
+use runtime::health::Condition;
 use runtime::observe::codes;
 use storage::GroupKey;
 use storage::tables::snapshot;
 
-use crate::Node;
-use crate::cluster::Broken;
-use crate::replicas::opening::place_of;
+use crate::replicas::Replicas;
+use crate::replicas::closed::ClosedReason;
 
-impl Node {
+impl Replicas {
     pub(crate) fn mark_evicted(&self, key: GroupKey) {
-        if self.volatile.is_lost(key) {
+        if self.storage.volatile.is_lost(key) {
             return;
         }
         let ((hub, partition), code) = (place_of(key), codes::REPLICA_GIVEN_UP.id);
@@ -36,56 +34,60 @@ impl Node {
         let registry = self.registry.take_hub(hub);
         let mut groups: Vec<GroupKey> = registry.iter().map(|replica_handle| replica_handle.key).collect();
         let mut halted = registry.iter().filter(|replica_handle| replica_handle.has_halted()).count();
-        groups.extend(self.recovered_of(|(of, _)| of == hub));
-        for (key, _) in self.peer_handler.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
-            self.peer_handler.mark_repaired(place_of(key));
+        groups.extend(self.storage.recovered_of(|(of, _)| of == hub));
+        for (key, _) in self.closed.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
+            self.closed.mark_repaired(place_of(key));
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
-            halted += usize::from(!self.volatile.is_lost(key));
+            halted += usize::from(!self.storage.volatile.is_lost(key));
         }
-        for key in self.peer_handler.ended.take_hub(hub) {
+        for key in self.ended.take_hub(hub) {
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
         }
-        self.forget(&groups);
-        self.volatile.forget_hub(hub);
+        self.storage.delete_replicas(&groups);
+        self.storage.volatile.forget_hub(hub);
         self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
-    }
-
-    /// Deletes the tables and logs of these replicas, and returns whether all are gone. If tables cannot be deleted
-    /// the log stays too, so that the next start retries.
-    pub(crate) fn forget(&self, groups: &[GroupKey]) -> bool {
-        let mut gone = Vec::new();
-        for group in groups {
-            self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
-            let path = self.tables_path(*group);
-            match snapshot::remove(&*self.disk_of(place_of(*group).0), &path) {
-                Ok(()) => gone.push(*group),
-                Err(error) => {
-                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "cannot delete the tables of a replica");
-                }
-            }
-        }
-        gone.iter().for_each(|key| self.volatile.forget(*key));
-        let are_gone = gone.len() == groups.len();
-        self.note_destroyed(gone);
-        are_gone
     }
 
     /// Moves the tables of a replica that has left its group to `*.damaged`, so that a new replica can open here. On
     /// failure the replica stays halted and the next round retries.
     pub(crate) fn quarantine(&self, key: GroupKey) {
         let place = place_of(key);
-        let path = self.tables_path(key);
-        if !self.volatile.holds(place.0)
+        let path = self.storage.tables_path(key);
+        if !self.storage.volatile.holds(place.0)
             && let Err(error) =
                 snapshot::move_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
         {
             tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
-            return self.peer_handler.broke(place, Broken::Damaged(key));
+            return self.closed.keep_closed(place, ClosedReason::Damaged(key));
         }
-        if !self.forget(&[key]) {
-            return self.peer_handler.broke(place, Broken::Damaged(key));
+        if !self.storage.delete_replicas(&[key]) {
+            return self.closed.keep_closed(place, ClosedReason::Damaged(key));
         }
-        self.peer_handler.mark_repaired(place);
-        self.metrics.partitions.halted.dec_by(i64::from(!self.volatile.is_lost(key)));
+        self.closed.mark_repaired(place);
+        self.metrics.partitions.halted.dec_by(i64::from(!self.storage.volatile.is_lost(key)));
+    }
+
+    /// Keeps the volatile replicas of earlier processes closed, until they are replaced. They do not count as halted,
+    /// because every restart causes them, and a health error would stop a rolling upgrade.
+    pub(crate) fn mark_lost_replicas(&self) {
+        let (code, replicas) = (codes::VOLATILE_STATE_LOST.id, self.storage.volatile.lost.len());
+        if replicas > 0 {
+            tracing::warn!(
+                code,
+                replicas,
+                "the restart discarded this node's replicas of volatile task hubs"
+            );
+        }
+        for key in self.storage.volatile.lost.iter().filter(|_| self.gateway.is_clustered()) {
+            self.closed.keep_closed(place_of(*key), ClosedReason::Damaged(*key));
+        }
+    }
+
+    /// The health warning while lost replicas await their replacement.
+    pub(crate) fn unreplaced_volatile(&self) -> Option<Condition> {
+        let count =
+            self.closed.unopened().iter().filter(|(key, _)| self.storage.volatile.is_lost(*key)).count();
+        let detail = || format!("{count} volatile replicas are being replaced after a restart");
+        (count > 0).then(|| Condition { code: &codes::VOLATILE_STATE_LOST, detail: detail() })
     }
 }

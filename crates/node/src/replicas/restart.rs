@@ -12,17 +12,27 @@ use engine::catalog::HubView;
 use engine::id::NodeId;
 use engine::serving::Group;
 use partition::address::Address;
+use partition::registry::ReplicaRegistry;
 use partition::replica::ReplicaHandle;
+use peers::gateway::Gateway;
 use peers::node_calls::{Codec, NodeCall, Service};
 use prost::Message;
+use runtime::observe::metrics::Metrics;
 use storage::{GroupKey, Tables};
 use tokio::sync::MutexGuard;
 use tokio::time::timeout;
 
-use crate::Node;
-use crate::cluster::Broken;
-use crate::hubs::to_its_end;
-use crate::replicas::evidence::{GroupId, NODE_CALLS_SINCE};
+use crate::catalog::CatalogClient;
+use crate::catalog::layout::LayoutReader;
+use crate::hub::registry::HubRegistry;
+use crate::liveness::FailureDetector;
+use crate::node_storage::NodeStorage;
+use crate::replicas::Replicas;
+use crate::replicas::closed::ClosedReason;
+use crate::replicas::evidence::GroupId;
+use crate::tasks::run_detached;
+use crate::time::TrustedTime;
+use crate::wakeups::Wakeups;
 
 const CALL: NodeCall<Request, String> =
     NodeCall { service: Service::RestartReplica, request: Codec::PROTOBUF, response: Codec::TEXT };
@@ -59,7 +69,23 @@ pub struct ClosedReplica {
     hub: HubView,
 }
 
-impl Node {
+/// Restarts, pauses and resumes replicas.
+#[derive(Debug)]
+pub struct ReplicaRestarts {
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) registry: ReplicaRegistry,
+    pub(crate) wakeups: Arc<Wakeups>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) layouts: Arc<LayoutReader>,
+    pub(crate) storage: Arc<NodeStorage>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
+    pub(crate) replicas: Arc<Replicas>,
+}
+
+impl ReplicaRestarts {
     /// Restarts the replica of a hub's partition on any reachable node.
     pub async fn restart_replica(
         self: &Arc<Self>,
@@ -69,14 +95,12 @@ impl Node {
     ) -> Result<(), RestartError> {
         let request = Request { group: GroupId::of(group), dry_run };
         let refused = |why: &str| Err(RestartError::Refused(why.to_owned()));
-        let reply = if on == self.gateway().me() {
+        let reply = if on == self.gateway.me() {
             timeout(WAIT, self.handle_restart(request)).await.ok()
-        } else if !self.peer_handler.connected().contains(&on) {
+        } else if !self.detector.connected().contains(&on) {
             return refused("its node is unreachable");
-        } else if self.peer_handler.is_older(on, NODE_CALLS_SINCE) {
-            return refused("its node runs an older version; restart the whole node");
         } else {
-            CALL.call(self.gateway(), on, &request, WAIT).await
+            CALL.call(&self.gateway, on, &request, WAIT).await
         };
         match reply {
             Some(error) if error.is_empty() => Ok(()),
@@ -88,20 +112,20 @@ impl Node {
 
     /// Answers [`Self::restart_replica`] of other nodes. Never returns.
     pub(crate) async fn serve_restarts(self: &Arc<Self>) {
-        CALL.serve(self.gateway(), |request| self.handle_restart(request)).await;
+        CALL.serve(&self.gateway, |request| self.handle_restart(request)).await;
     }
 
     /// The reply is the error text, and empty on success.
     async fn handle_restart(self: &Arc<Self>, request: Request) -> String {
-        let node = Arc::clone(self);
-        to_its_end(async move { node.restart(request).await }).await.err().unwrap_or_default()
+        let this = Arc::clone(self);
+        run_detached(async move { this.restart(request).await }).await.err().unwrap_or_default()
     }
 
     async fn restart(&self, Request { group, dry_run }: Request) -> Result<(), String> {
         let group = group.key();
         let Some(closed) = self.close_for_restart(group, dry_run).await? else { return Ok(()) };
         let _changing = self.reload_log(closed.key).await?;
-        if self.peer_handler.is_restarting(group) {
+        if self.replicas.closed.is_restarting(group) {
             self.reopen(&closed);
         }
         self.registry
@@ -114,20 +138,20 @@ impl Node {
     pub async fn pause_replica(&self, group: Group, is_lost: bool) -> Result<ClosedReplica, String> {
         let closed = Box::pin(self.close_for_restart(group, false)).await?.ok_or("it was not closed")?;
         let _changing = self.reload_log(closed.key).await?;
-        if self.peer_handler.is_restarting(group) {
-            self.peer_handler.broke(group, Broken::Paused { is_lost });
+        if self.replicas.closed.is_restarting(group) {
+            self.replicas.closed.keep_closed(group, ClosedReason::Paused { is_lost });
         }
         Ok(closed)
     }
 
     /// Does nothing if a recovery has sealed the replica, or its hub was removed.
     pub async fn resume_replica(&self, closed: &ClosedReplica) {
-        let _changing = self.changing_hubs.lock().await;
-        let _closing = self.peer_handler.ended.closing.lock().await;
+        let _changing = self.hub_registry.changing.lock().await;
+        let _closing = self.replicas.ended.closing.lock().await;
         let group = place_of(closed.key);
         // A later fault may have paused its successor.
-        if self.peer_handler.paused(group).is_some()
-            && self.recovered_of(|it| it == group).contains(&closed.key)
+        if self.replicas.closed.paused(group).is_some()
+            && self.storage.recovered_of(|it| it == group).contains(&closed.key)
         {
             self.reopen(closed);
         }
@@ -135,15 +159,15 @@ impl Node {
 
     /// `None` after a dry run.
     async fn close_for_restart(&self, group: Group, dry_run: bool) -> Result<Option<ClosedReplica>, String> {
-        let layout = if self.is_one_of_several() {
+        let layout = if self.gateway.is_clustered() {
             self.catalog.last_accepted_layout()
         } else {
-            Arc::new(self.layout().await.map_err(|why| why.to_string())?)
+            Arc::new(self.layouts.read().await.map_err(|why| why.to_string())?)
         };
-        let changing = self.changing_hubs.lock().await;
-        let closing = self.peer_handler.ended.closing.lock().await;
+        let changing = self.hub_registry.changing.lock().await;
+        let closing = self.replicas.ended.closing.lock().await;
         let (replica, address) = self.restartable(group)?;
-        let spec = replica_to_open(&layout, group, self.gateway().me(), &[replica.key.replica]);
+        let spec = replica_to_open(&layout, group, self.gateway.me(), &[replica.key.replica]);
         let hub = layout.hubs.iter().find(|hub| hub.id == group.0);
         let (spec, hub) = spec.zip(hub).ok_or("its node does not know the partition yet; try again")?;
         if dry_run {
@@ -154,26 +178,29 @@ impl Node {
         }
         tracing::info!(hub = hub.name, partition = group.1.0, "closing a replica to reopen it");
         // Ends its leadership in order, which recalls its work items and wakes its waiters.
-        let clock = self.clock();
+        let clock = self.time.clock();
         drop(address.visit(move |partition| partition.stop_serving(clock)));
         let tables = address.inspect(|partition| partition.tables()).await;
-        self.close_replica(group, Broken::Restarting).await;
+        self.replicas.close_replica(group, ClosedReason::Restarting).await;
         self.metrics.partitions.halted.dec_by(replica.has_halted().into());
         drop((closing, changing));
         close(tables.map_err(|_| "it was closed meanwhile; restart the whole node")?).await;
         // The layout may predate a membership change.
-        let spec = ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec };
+        let spec = ReplicaSpec { may_have_company: self.gateway.is_clustered(), ..spec };
         Ok(Some(ClosedReplica { key: replica.key, spec, hub: hub.clone() }))
     }
 
     fn restartable(&self, (hub, partition): Group) -> Result<(Arc<ReplicaHandle>, Address), &'static str> {
-        if self.peer_handler.is_restarting((hub, partition)) {
+        if self.replicas.closed.is_restarting((hub, partition)) {
             return Err("it is already restarting");
         }
-        if self.peer_handler.paused((hub, partition)).is_some() {
+        if self.replicas.closed.paused((hub, partition)).is_some() {
             return Err("an injected fault has paused it; see `outlast fault list`");
         }
-        let open = self.registry.get(hub, partition).filter(|_| !self.peer_handler.is_broken(hub, partition));
+        let open = self
+            .registry
+            .get(hub, partition)
+            .filter(|_| !self.replicas.closed.must_stay_closed(hub, partition));
         let (replica, address) = open.ok_or("the node has no open replica of the partition")?;
         let log = &self.metrics.log;
         if log.poisoned.get() != 0 || log.stalled.get() != 0 || log.disk_full.get() != 0 {
@@ -182,7 +209,7 @@ impl Node {
             Err(
                 "its data is corrupt or has diverged, which a restart does not repair; see `outlast health show`",
             )
-        } else if replica.has_halted() && !self.is_one_of_several() {
+        } else if replica.has_halted() && !self.gateway.is_clustered() {
             Err("a halted partition of a single node resumes only when the node restarts")
         } else {
             Ok((replica, address))
@@ -191,25 +218,25 @@ impl Node {
 
     /// Makes the replica's log available for opening, and returns the lock on changes of hubs.
     async fn reload_log(&self, key: GroupKey) -> Result<MutexGuard<'_, ()>, String> {
-        let (group, read) = (place_of(key), self.log_of(place_of(key).0).read(key).await);
-        let changing = self.changing_hubs.lock().await;
+        let (group, read) = (place_of(key), self.storage.log_of(place_of(key).0).read(key).await);
+        let changing = self.hub_registry.changing.lock().await;
         // Opening without the log would forget votes and acknowledged entries.
         let log =
             read.map_err(|why| why.to_string()).and_then(|log| log.ok_or_else(|| "it is missing".to_owned()));
         let log = log.map_err(|why| {
-            self.peer_handler.broke(group, Broken::Failed(key));
+            self.replicas.closed.keep_closed(group, ClosedReason::Failed(key));
             self.metrics.partitions.halted.inc();
             format!("it stays closed because its log cannot be read ({why}); restart the whole node")
         })?;
-        self.recovered.lock().unwrap_or_else(PoisonError::into_inner).insert(key, log);
+        self.storage.recovered.lock().unwrap_or_else(PoisonError::into_inner).insert(key, log);
         Ok(changing)
     }
 
     fn reopen(&self, ClosedReplica { key, spec, hub }: &ClosedReplica) {
-        self.peer_handler.mark_repaired(place_of(*key));
-        self.open_replica(place_of(*key), spec, Some(hub));
+        self.replicas.closed.mark_repaired(place_of(*key));
+        self.replicas.open_replica(place_of(*key), spec, Some(hub));
         // The replica needs to learn its members and its hub's owner again.
-        self.peer_handler.catalog_moved();
+        self.wakeups.catalog_moved();
     }
 }
 

@@ -18,7 +18,7 @@ use prost::Message;
 use storage::tables::{Options, snapshot};
 use storage::{Applied, GroupKey, GroupLog};
 
-use crate::catalog::catalog_cache::replace;
+use crate::system::files::replace;
 
 /// The quarantine files of one partition and lineage.
 #[derive(Debug, Clone)]

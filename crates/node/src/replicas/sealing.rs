@@ -8,6 +8,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use control::replicas::place_of;
+use engine::catalog::CATALOG;
 use engine::id::{HubId, Lineage};
 use engine::recovery::{Condition, Evidence};
 use engine::serving::Group;
@@ -18,9 +20,9 @@ use storage::{GroupKey, Tables};
 use tokio::task::block_in_place;
 
 use super::seal_files::SealFiles;
-use crate::Node;
 use crate::catalog::layout::Layout;
-use crate::replicas::opening::{CATALOG, place_of, tables_name};
+use crate::node_storage::files::tables_name;
+use crate::replicas::Replicas;
 
 /// How long one attempt waits for the last checkpoint and the readers of a table file.
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
@@ -80,24 +82,24 @@ impl EndedReplicas {
     }
 }
 
-impl Node {
+impl Replicas {
     /// The quarantine files of this node's replica of a lineage.
     pub fn seal_files(&self, (hub, partition): Group, lineage: Lineage) -> SealFiles {
-        let (data, disk) = (&self.config.node.data_dir, self.disk_of(hub));
+        let (data, disk) = (&self.config.node.data_dir, self.storage.disk_of(hub));
         let table = data.join("tables").join(tables_name(hub, partition, lineage));
         SealFiles { disk, table, directory: data.join("quarantine") }
     }
 
     /// Fails if a replica must not open because its lineage is fenced or sealed, or another is still stored here.
     pub(crate) fn check_lineage(&self, key: GroupKey) -> Result<(), Halt> {
-        let (group, lineage, ended) = (place_of(key), Lineage(key.lineage), &self.peer_handler.ended);
+        let (group, lineage, ended) = (place_of(key), Lineage(key.lineage), &self.ended);
         let is_sealed =
             self.seal_files(group, lineage).is_sealed().map_err(|why| Halt::Storage(why.to_string()))?;
-        let stored = self.recovered_of(|it| it == group && it.0 != CATALOG);
+        let stored = self.storage.recovered_of(|it| it == group && it.0 != CATALOG);
         if stored.iter().any(|other| other.lineage != key.lineage) {
             return Err(Halt::Storage("this node still stores another lineage of the partition".to_owned()));
         }
-        if is_sealed || !self.peer_handler.leasing.is_lineage_valid(group, lineage) {
+        if is_sealed || !self.node_lease.is_lineage_valid(group, lineage) {
             ended.insert(key);
         }
         match ended.key_of(group) {
@@ -109,18 +111,18 @@ impl Node {
     /// This node's replica of a lineage before `next`, in whatever state.
     fn replica_before(&self, group: Group, next: Lineage) -> Option<GroupKey> {
         let open = self.registry.get(group.0, group.1).map(|(replica, _)| replica.key);
-        let unopened = self.peer_handler.unopened().into_iter().map(|(key, _)| key);
-        let all = self.peer_handler.ended.key_of(group).into_iter().chain(open).chain(unopened);
-        all.chain(self.recovered_of(|it| it == group))
+        let unopened = self.closed.unopened().into_iter().map(|(key, _)| key);
+        let all = self.ended.key_of(group).into_iter().chain(open).chain(unopened);
+        all.chain(self.storage.recovered_of(|it| it == group))
             .find(|key| place_of(*key) == group && key.lineage < next.0)
     }
 
     /// Closes this node's replica of a lineage before `next`, if it has one.
     pub(crate) async fn end_replica(&self, group: Group, next: Lineage) -> Option<GroupKey> {
-        let (ended, halted) = (&self.peer_handler.ended, &self.metrics.partitions.halted);
+        let (ended, halted) = (&self.ended, &self.metrics.partitions.halted);
         let _closing = ended.closing.lock().await;
         let key = block_in_place(|| {
-            let _opening = self.peer_handler.leasing.lock_opening();
+            let _opening = self.node_lease.lock_opening();
             self.replica_before(group, next).inspect(|key| ended.insert(*key))
         })?;
         if let Some((replica, address)) = self.registry.find(key) {
@@ -138,32 +140,32 @@ impl Node {
                 (false, false) => Condition::Intact,
             };
             ended.lock().insert(group, Ended { key, tables: replica.tables().or(tables), condition });
-        } else if let Some(is_lost) = self.peer_handler.paused(group) {
+        } else if let Some(is_lost) = self.closed.paused(group) {
             let condition = if is_lost { Condition::Unusable } else { Condition::Intact };
             ended.lock().insert(group, Ended { key, tables: None, condition });
-            self.peer_handler.mark_repaired(group);
-        } else if self.peer_handler.unopened().iter().any(|(unopened, _)| *unopened == key) {
-            self.peer_handler.mark_repaired(group);
-            halted.dec_by(i64::from(!self.volatile.is_lost(key)));
+            self.closed.mark_repaired(group);
+        } else if self.closed.unopened().iter().any(|(unopened, _)| *unopened == key) {
+            self.closed.mark_repaired(group);
+            halted.dec_by(i64::from(!self.storage.volatile.is_lost(key)));
         }
         Some(key)
     }
 
     /// Durably seals this node's replica of a lineage before `next`, and returns what it holds. This cannot be undone.
     pub async fn seal_replica(&self, group: Group, next: Lineage) -> io::Result<Option<Evidence>> {
-        let changing = self.changing_hubs.lock().await;
-        if self.peer_handler.is_restarting(group) {
+        let changing = self.hub_registry.changing.lock().await;
+        if self.closed.is_restarting(group) {
             return Err(io::Error::other("the replica is restarting"));
         }
         self.end_replica(group, next).await;
         drop(changing);
-        let _files = self.peer_handler.ended.files.lock().await;
+        let _files = self.ended.files.lock().await;
         self.seal_ended(group).await
     }
 
     /// The caller holds `files`.
     async fn seal_ended(&self, group: Group) -> io::Result<Option<Evidence>> {
-        let ended = &self.peer_handler.ended;
+        let ended = &self.ended;
         let closing = ended.closing.lock().await;
         let Some(key) = ended.key_of(group) else { return Ok(None) };
         drop(closing);
@@ -181,12 +183,12 @@ impl Node {
         };
         let closed = tokio::time::timeout(CLOSE_WAIT, closed).await;
         let condition = closed.map_err(|_| io::Error::other("its table file is still in use"))?;
-        let condition = if self.volatile.is_lost(key) { Condition::RowsDamaged } else { condition };
-        let log = match self.log_of(group.0).read(key).await {
+        let condition = if self.storage.volatile.is_lost(key) { Condition::RowsDamaged } else { condition };
+        let log = match self.storage.log_of(group.0).read(key).await {
             Err(storage::Error::CorruptLog { .. } | storage::Error::Quarantined { .. }) => None,
             log => log.map_err(io::Error::other)?,
         };
-        block_in_place(|| files.seal((self.gateway().me(), key), log.as_ref(), condition)).map(Some)
+        block_in_place(|| files.seal((self.gateway.me(), key), log.as_ref(), condition)).map(Some)
     }
 
     /// The evidence of the ended replicas among `groups`. One that a fence has only closed is sealed first.
@@ -196,8 +198,8 @@ impl Node {
     ) -> io::Result<Vec<(GroupKey, Evidence)>> {
         let mut found = Vec::new();
         for group in groups {
-            if let Some(key) = self.peer_handler.ended.key_of(*group) {
-                let _files = self.peer_handler.ended.files.lock().await;
+            if let Some(key) = self.ended.key_of(*group) {
+                let _files = self.ended.files.lock().await;
                 found.extend(self.seal_ended(*group).await?.map(|evidence| (key, evidence)));
             }
         }
@@ -209,12 +211,12 @@ impl Node {
         for placement in &layout.placements {
             let Some(founded) = placement.founded.filter(|_| placement.hub != CATALOG) else { continue };
             let (group, next) = ((placement.hub, placement.partition), Lineage(founded.lineage));
-            if self.replica_before(group, next).is_none() || self.peer_handler.is_contested(group.0) {
+            if self.replica_before(group, next).is_none() || self.closed.is_contested(group.0) {
                 continue;
             }
             let (hub, partition) = (group.0.0, group.1.0);
             match self.quarantine_replica(group, next).await {
-                Ok(()) if self.volatile.holds(group.0) => {}
+                Ok(()) if self.storage.volatile.holds(group.0) => {}
                 Ok(()) => tracing::warn!(
                     code = codes::REPLICA_QUARANTINED.id,
                     hub,
@@ -229,20 +231,20 @@ impl Node {
     }
 
     async fn quarantine_replica(&self, group: Group, next: Lineage) -> io::Result<()> {
-        let _files = self.peer_handler.ended.files.lock().await;
+        let _files = self.ended.files.lock().await;
         let Some(key) = self.end_replica(group, next).await else { return Ok(()) };
         self.seal_ended(group).await?;
         let files = self.seal_files(group, Lineage(key.lineage));
-        if self.volatile.holds(group.0) {
+        if self.storage.volatile.holds(group.0) {
             files.discard()?;
         } else {
             block_in_place(|| files.quarantine_table())?;
         }
-        if !block_in_place(|| self.forget(&[key])) {
+        if !block_in_place(|| self.storage.delete_replicas(&[key])) {
             return Err(io::Error::other("its pending snapshot cannot be deleted"));
         }
-        self.peer_handler.corrupt_replicas.take(key);
-        self.peer_handler.ended.lock().remove(&group);
+        self.corrupt_replicas.take(key);
+        self.ended.lock().remove(&group);
         Ok(())
     }
 }

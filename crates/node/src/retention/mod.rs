@@ -1,4 +1,4 @@
-//! Purges finished instances that are older than their hub's retention period (`hubs.retention`).
+//! Purges finished instances that are older than their hub's retention period.
 //!
 //! One task per locally led partition scans finished instances, oldest first, and reads only those that are
 //! due. Trusted time only selects candidates. The partition rechecks their age by log time, so a clock
@@ -16,18 +16,19 @@ use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
-use partition::PURGE_FILTER_SINCE;
 use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
+use runtime::config::Config;
 use runtime::observe::codes;
 use runtime::retry::RetryPolicy;
 use runtime::tasks::Supervisor;
 
-use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
+use crate::catalog::CatalogClient;
+use crate::hub::registry::HubRegistry;
+use crate::time::TrustedTime;
+use crate::{Hub, for_each_led_partition, for_each_open_hub};
 
-/// The first cluster version that can list an instance's children.
-const CHILDREN_SINCE: u32 = 4;
 /// The batch size for purging instances and reading children.
 const PAGE: usize = 64;
 /// The batch size while smaller batches cannot keep up, as with long round trips.
@@ -38,18 +39,33 @@ const PAUSE: Duration = Duration::from_millis(200);
 const REST: Duration = Duration::from_secs(10 * 60);
 const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_secs(5), Duration::from_secs(60));
 
-/// Starts purging.
-pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
-    let owner = Arc::clone(node);
-    for_each_open_hub(node, tasks, "retention", move |hub| purge_hub(Arc::clone(&owner), hub));
+/// The task that purges expired instances.
+#[derive(Debug)]
+pub(crate) struct Retention {
+    pub(crate) config: Arc<Config>,
+    pub(crate) tasks: Supervisor,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) catalog: Arc<CatalogClient>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
 }
 
-async fn purge_hub(node: Arc<Node>, hub: Arc<Hub>) {
+/// Starts purging.
+pub(crate) fn spawn(retention: &Arc<Retention>, tasks: &Supervisor) {
+    let owner = Arc::clone(retention);
+    for_each_open_hub(&retention.hub_registry, tasks, "retention", move |hub| {
+        let owner = Arc::clone(&owner);
+        async move { hub.follow_setting(Hub::own_retention, || purge_hub(&owner, &hub)).await }
+    });
+}
+
+async fn purge_hub(retention: &Arc<Retention>, hub: &Arc<Hub>) {
     // Never return, or the task would be restarted.
-    let Some(keep) = node.config().hubs.retention.of(hub.name()) else { return std::future::pending().await };
-    let keep = node.config().faults.retention_time(keep);
-    for_each_led_partition(&hub, |partition| {
-        let purger = Purger { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, keep };
+    let Some(keep) = hub.retention(&retention.config) else {
+        return std::future::pending().await;
+    };
+    let keep = retention.config.faults.retention_time(keep);
+    for_each_led_partition(hub, |partition| {
+        let purger = Purger { retention: Arc::clone(retention), hub: Arc::clone(hub), partition, keep };
         Some(move || purger.clone().go())
     })
     .await;
@@ -65,7 +81,7 @@ fn pace(limit: usize, span: Duration, took: Duration) -> (Duration, usize) {
 
 #[derive(Debug, Clone)]
 struct Purger {
-    node: Arc<Node>,
+    retention: Arc<Retention>,
     hub: Arc<Hub>,
     partition: PartitionId,
     keep: Duration,
@@ -74,27 +90,32 @@ struct Purger {
 impl Purger {
     async fn go(self) {
         let task =
-            self.node.tasks().reporter(&format!("retention of {}/{}", self.hub.name(), self.partition.0));
-        self.node.time().until_known().await;
+            self.retention.tasks.reporter(&format!("retention of {}/{}", self.hub.name(), self.partition.0));
+        self.retention.time.until_known().await;
         loop {
             let pause = if let Err(why) = self.purge_due().await {
                 RETRY.delay(task.failed(&why), None)
             } else {
                 task.succeeded();
-                self.node.config().faults.retention_time(REST)
+                self.retention.config.faults.retention_time(REST)
             };
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// Whether the hub may fall under `*` only because of a misspelled rule. Fixing it would not undo a purge.
+    /// Whether the hub's own retention is outdated here, or the hub may fall under `*` only because of a misspelled
+    /// rule. Fixing either would not undo a purge.
     async fn may_not_be_meant(&self) -> Result<bool, Unavailable> {
-        let (retention, hub) = (&self.node.config().hubs.retention, self.hub.name());
+        if let Some(own) = self.hub.own_retention() {
+            let hubs = self.retention.catalog.hubs().await?;
+            return Ok(!hubs.iter().any(|it| it.id == self.hub.id() && it.limits.retention == Some(own)));
+        }
+        let (retention, hub) = (&self.retention.config.hubs.retention, self.hub.name());
         // Skip the catalog query if no rule would matter even as a misspelling.
         if retention.slip(hub, |_| false).is_none() {
             return Ok(false);
         }
-        let hubs = self.node.catalog().hubs().await?;
+        let hubs = self.retention.catalog.hubs().await?;
         let Some(named) = retention.slip(hub, |name| hubs.iter().any(|it| it.name == name)) else {
             return Ok(false);
         };
@@ -111,18 +132,14 @@ impl Purger {
 
     /// Purges the instances that are due.
     async fn purge_due(&self) -> Result<(), Unavailable> {
-        let Some(now) = self.node.time().trusted() else { return Ok(()) };
-        // An older node would ignore the age filter.
-        if self.node.gateway().agreed().cluster_version() < PURGE_FILTER_SINCE {
-            return Ok(());
-        }
+        let Some(now) = self.retention.time.trusted() else { return Ok(()) };
         if self.may_not_be_meant().await? {
             return Ok(());
         }
         let due = now.minus(self.keep);
         let (mut after, mut limit) = (None, PAGE);
         loop {
-            let began = self.node.clock().monotonic();
+            let began = self.retention.time.clock().monotonic();
             let page = self
                 .hub
                 .query(self.partition, query::Finished { span: Timestamp::ZERO..due, after, limit })
@@ -134,7 +151,8 @@ impl Purger {
             }
             after = page.last().map(|last| (last.at, last.instance.clone()));
             let span = page[page.len() - 1].at.since(page[0].at);
-            let (pause, next) = pace(limit, span, self.node.clock().monotonic().saturating_sub(began));
+            let (pause, next) =
+                pace(limit, span, self.retention.time.clock().monotonic().saturating_sub(began));
             limit = next;
             tokio::time::sleep(pause).await;
         }
@@ -182,9 +200,6 @@ impl Purger {
     /// Whether all descendants finished before `due`. A more recent one may still be rewound or have child
     /// starts in flight.
     async fn is_due_below(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
-        if self.node.gateway().agreed().cluster_version() < CHILDREN_SINCE {
-            return Ok(false);
-        }
         let mut unread = vec![(instance.clone(), None)];
         while let Some((parent, after)) = unread.pop() {
             let page = self.hub.children(&parent, after, PAGE).await?;

@@ -11,13 +11,13 @@ use runtime::observe::metrics::Metrics;
 use runtime::testing::clock::Ahead;
 
 use super::*;
-use crate::Platform;
 use crate::cluster::Place;
 use crate::testing::cluster::{begin, instance, until};
+use crate::{Node, Platform};
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-async fn start(disk: &SimDisk, clock: Arc<Ahead>) -> Purger {
+async fn start(disk: &SimDisk, clock: Arc<Ahead>) -> (Arc<Node>, Purger) {
     let loader = Loader::new(Profile::Dev)
         .flag("--data", "node.data_dir", "/data")
         .flag("--segment", "storage.segment_bytes", "1MiB")
@@ -29,8 +29,15 @@ async fn start(disk: &SimDisk, clock: Arc<Ahead>) -> Purger {
         Platform { disk: Arc::new(disk.clone()), clock, entropy: Arc::new(SimEntropy::new(1)), calm: || {} };
     let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
     let node = Node::start(config, platform, metrics, Place::alone("")).await.expect("the node starts");
-    let hub = node.hub("orders").await.expect("the hub opens");
-    Purger { node, hub, partition: PartitionId(0), keep: HOUR }
+    let hub = node.hubs.get_or_create("orders").await.expect("the hub opens");
+    let retention = Arc::new(Retention {
+        config: Arc::clone(&node.config),
+        tasks: node.tasks.clone(),
+        time: Arc::clone(&node.time),
+        catalog: Arc::clone(&node.catalog),
+        hub_registry: Arc::clone(&node.hub_registry),
+    });
+    (node, Purger { retention, hub, partition: PartitionId(0), keep: HOUR })
 }
 
 async fn is_there(hub: &Hub, id: &str) -> bool {
@@ -92,21 +99,21 @@ fn purging_outpaces_a_busy_partition_and_is_paced_on_a_quiet_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn finished_instances_are_purged_on_expiry_but_not_on_a_clock_jump() {
     let (disk, clock) = (SimDisk::new(1), Ahead::new());
-    let first = start(&disk, Arc::clone(&clock)).await;
+    let (node, first) = start(&disk, Arc::clone(&clock)).await;
     let old: Vec<String> = (0..=PAGE).map(|number| format!("old-{number}")).collect();
     join_all(old.iter().map(|id| begin_and_end(&first.hub, id))).await;
     begin(&first.hub, "open").await;
     clock.jump(2 * HOUR);
     first.purge_due().await.expect("it is led");
     assert_eq!(first.hub.metrics().expired.get(), 0);
-    first.node.stop().await.expect("an orderly stop");
-    drop(first);
+    node.stop().await.expect("an orderly stop");
+    drop((node, first));
 
     // After a restart, the jump counts as elapsed time.
-    let Purger { node, hub, .. } = start(&disk, clock).await;
+    let (node, Purger { retention, hub, .. }) = start(&disk, clock).await;
     begin_and_end(&hub, "young").await;
     let all = u64::try_from(old.len()).expect("a few");
-    spawn(&node, node.tasks());
+    spawn(&retention, node.tasks());
     until(async || hub.metrics().expired.get() == all).await;
     node.tasks().shut_down().await;
     assert!(!is_there(&hub, "old-0").await);
@@ -116,7 +123,8 @@ async fn finished_instances_are_purged_on_expiry_but_not_on_a_clock_jump() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn child_is_retained_while_a_rewind_of_its_parent_may_need_it() {
-    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
+    let (node, purger) = start(&SimDisk::new(1), Ahead::new()).await;
+    let purger = Purger { keep: Duration::ZERO, ..purger };
     let hub = &*purger.hub;
     let until_purged =
         async |id: &str| until(async || purger.purge_due().await.is_ok() && !is_there(hub, id).await).await;
@@ -143,12 +151,13 @@ async fn child_is_retained_while_a_rewind_of_its_parent_may_need_it() {
     answer(hub, "parent", end(OrchestrationStatus::Completed)).await;
     until_purged("bad").await;
     assert!(!is_there(hub, "parent").await);
-    purger.node.stop().await.expect("an orderly stop");
+    node.stop().await.expect("an orderly stop");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
-    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
+    let (node, purger) = start(&SimDisk::new(1), Ahead::new()).await;
+    let purger = Purger { keep: Duration::ZERO, ..purger };
     let hub = &*purger.hub;
     let until_purged =
         async |id: &str| until(async || purger.purge_due().await.is_ok() && !is_there(hub, id).await).await;
@@ -174,5 +183,5 @@ async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
     let has_ended = |leaf: Option<InstanceView>| leaf.is_some_and(|leaf| leaf.completed.is_some());
     until(async || hub.instance(&instance("leaf"), false).await.is_ok_and(has_ended)).await;
     until_purged("leaf").await;
-    purger.node.stop().await.expect("an orderly stop");
+    node.stop().await.expect("an orderly stop");
 }

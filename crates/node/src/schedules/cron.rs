@@ -15,9 +15,6 @@ use jiff::{Timestamp, ToSpan as _};
 
 use super::cron_field::{Dialect, FIELDS, Selection};
 
-/// The cluster version from which every node can parse what [`Cron::is_extended`] reports.
-pub const EXTENDED_SINCE: u32 = 5;
-
 /// Iteration limit of a search: more than enough for years of non-matching days.
 const STEPS_MAX: u32 = 20_000;
 
@@ -41,7 +38,6 @@ pub struct Cron {
     months: u64,
     weekdays: Selection,
     day_rule: DayRule,
-    is_extended: bool,
 }
 
 /// Which of the two day fields must match.
@@ -96,7 +92,6 @@ impl Cron {
             } else {
                 DayRule::Both
             },
-            is_extended: dialect == Dialect::NCrontab || fields.iter().any(|field| field.is_extended),
         };
         let ever = cron.next_after(Timestamp::UNIX_EPOCH, &TimeZone::UTC);
         ever.map(|_| cron).ok_or_else(|| format!("{text:?} matches no calendar date"))
@@ -107,12 +102,7 @@ impl Cron {
             let names = NICKNAMES.map(|(name, _)| name).join(", ");
             return Err(format!("{text:?} is not one of {names}; for an interval, use `every`"));
         };
-        Ok(Self { is_extended: true, ..Self::parse(fields)? })
-    }
-
-    /// Whether it needs more than five fields of numbers, three-letter names, ascending ranges and steps.
-    pub fn is_extended(&self) -> bool {
-        self.is_extended
+        Self::parse(fields)
     }
 
     /// Rejects a step that exceeds its field's range, such as `*/90` for minutes, which would fire whenever the field
@@ -391,9 +381,7 @@ mod tests {
                 expected.map(|it| format!("2030-{it}Z")),
                 "{text}"
             );
-            assert!(Cron::parse(text).unwrap().is_extended(), "{text}");
         }
-        assert!(!Cron::parse("*/5 1-4 1,15 JAN sat-sun").unwrap().is_extended());
     }
 
     #[test]

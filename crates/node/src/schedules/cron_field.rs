@@ -54,8 +54,6 @@ pub(super) struct Selection {
     pub(super) values: u64,
     /// Days whose date varies by month. `L-n` is bit `n`; weekday `d#n` is bit `7 * n + d`, and `dL` is bit `d`.
     pub(super) floating: u64,
-    /// Uses syntax that nodes before cluster version 5 cannot parse.
-    pub(super) is_extended: bool,
 }
 
 impl Field {
@@ -65,7 +63,6 @@ impl Field {
         for part in text.to_ascii_lowercase().split(',') {
             if let Some(bit) = self.floating_day(part) {
                 selection.floating |= 1 << bit;
-                selection.is_extended = true;
             } else if self.add_range(part, dialect, &mut selection).is_none() {
                 let (name, min, max) = (self.name, self.min, self.max());
                 return Err(format!("{name}: {text:?} must consist of values from {min} to {max}"));
@@ -113,9 +110,6 @@ impl Field {
             None if range == part => (self.value(range)?, self.value(range)?),
             None => (self.value(range)?, last),
         };
-        let has_long_name = range.split(|letter: char| !letter.is_alphabetic()).any(|name| name.len() > 3);
-        let ends_on_sunday = self == WEEKDAY && to == 0;
-        selection.is_extended |= has_long_name || part == "?" || from > to && !ends_on_sunday;
         let to = if from > to { to + self.count } else { to };
         for value in (from..=to).step_by(step) {
             selection.values |= 1 << ((value - self.min) % self.count + self.min);

@@ -4,10 +4,9 @@
 
 use std::time::Duration;
 
-use engine::partition::command::Moment;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::{CatchUp, FireSchedule, Overlap, Run, Spec};
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use jiff::tz::TimeZone;
 
 use super::cron::Cron;
@@ -103,7 +102,7 @@ pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<F
         tick: first.into(),
         run,
         skipped,
-        next: next.map(Moment::from),
+        next: next.map(StoredTimestamp::from),
     })
 }
 
@@ -243,7 +242,7 @@ mod tests {
     /// The tick to run, the number skipped, and the next tick.
     fn planned(view: &ScheduleView, previous: Previous, now: i64) -> Option<(Option<i64>, u32, Option<i64>)> {
         let fire = fire(view, previous, at(now))?;
-        let seconds = |moment: Moment| moment.seconds;
+        let seconds = |moment: StoredTimestamp| moment.seconds;
         Some((fire.run.map(|run| seconds(run.tick)), fire.skipped, fire.next.map(seconds)))
     }
 

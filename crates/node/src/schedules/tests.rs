@@ -23,7 +23,7 @@ const TICKS: u64 = 3;
 fn tickers(members: &[Member]) -> Vec<DropGuard> {
     let spawn = |member: &Member| {
         let tasks = member.node.tasks().child();
-        super::spawn(&member.node, &tasks);
+        crate::lifecycle::background::spawn_scheduler(&member.node, &tasks);
         tasks.cancel_on_drop()
     };
     members.iter().map(spawn).collect()

@@ -14,11 +14,14 @@ use partition::clock::timestamp;
 use partition::messages::Unavailable;
 use partition::watch::{Until, Watch};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 use tokio::sync::Semaphore;
 
 use super::plan::{self, Arrival, Previous};
-use super::problems::{TickCause, TickProblem, WaitingTick};
-use crate::{Hub, Node};
+use crate::Hub;
+use crate::hub::registry::HubRegistry;
+use crate::hub::tick_problems::{TickCause, TickProblem, WaitingTick};
+use crate::time::TrustedTime;
 
 /// Concurrent tick requests per node and partition. Thousands of ticks fall on the hour, and must not starve clients.
 const ASKING_MAX: usize = 64;
@@ -34,7 +37,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 /// State shared by a hub's ticks on this node.
 #[derive(Debug)]
 pub(super) struct Ticks {
-    pub(super) node: Arc<Node>,
+    pub(super) scheduler: Arc<Scheduler>,
     pub(super) hub: Arc<Hub>,
     /// By partition, so that one without a leader holds up only the ticks that need it.
     asking: Vec<Semaphore>,
@@ -59,13 +62,13 @@ struct OpenRun {
 }
 
 impl Ticks {
-    pub(super) fn new(node: Arc<Node>, hub: Arc<Hub>) -> Self {
+    pub(super) fn new(scheduler: Arc<Scheduler>, hub: Arc<Hub>) -> Self {
         let permits = (0..hub.partitions()).map(|_| Semaphore::new(ASKING_MAX)).collect();
-        Self { node, hub, asking: permits }
+        Self { scheduler, hub, asking: permits }
     }
 
     pub(super) fn now(&self) -> Timestamp {
-        timestamp(self.node.clock().wall())
+        timestamp(self.scheduler.time.clock().wall())
     }
 
     /// Sleeps until this wall-clock time, or forever if it is `None`.
@@ -135,7 +138,7 @@ impl Ticks {
             (Some(command), ended) => {
                 // Before the proposal, whose commit aborts this task.
                 let open_run = ended.as_ref().err().map(|run| run.instance.as_str());
-                let at = self.node.clock().monotonic();
+                let at = self.scheduler.time.clock().monotonic();
                 let dropped = self.hub.tick_problems.on_proposal(partition, &command, open_run, at);
                 self.hub.metrics().ticks_dropped.inc_by(dropped);
                 self.propose(partition, &view, command).await
@@ -145,7 +148,11 @@ impl Ticks {
                 let cause = TickCause::Blocked { run: run.instance.as_str().to_owned() };
                 let problem = Box::new(TickProblem::new(partition, name, view.generation, cause));
                 let grace_left = Duration::from_secs(view.spec.grace).saturating_sub(now.since(tick));
-                Ok(Attempt::Held(run, problem, self.node.clock().monotonic().saturating_add(grace_left)))
+                Ok(Attempt::Held(
+                    run,
+                    problem,
+                    self.scheduler.time.clock().monotonic().saturating_add(grace_left),
+                ))
             }
             (None, _) => Ok(Attempt::Early(tick.since(now))),
         }
@@ -210,4 +217,12 @@ impl Ticks {
         // Boxed, to keep the many futures that wait for a permit small.
         Box::pin(submit()).await
     }
+}
+
+/// The task that fires schedules.
+#[derive(Debug)]
+pub(crate) struct Scheduler {
+    pub(crate) tasks: Supervisor,
+    pub(crate) time: Arc<TrustedTime>,
+    pub(crate) hub_registry: Arc<HubRegistry>,
 }

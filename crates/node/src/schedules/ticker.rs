@@ -15,7 +15,8 @@ use runtime::tasks::{Supervisor, join_subtasks};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::tick::{AGAIN, Ticks};
-use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
+use crate::schedules::tick::Scheduler;
+use crate::{Hub, for_each_led_partition, for_each_open_hub};
 
 /// The initial page size: usually one schedule is due, and the second gives the next wake-up time.
 const PAGE_MIN: usize = 2;
@@ -23,13 +24,15 @@ const PAGE_MIN: usize = 2;
 const PAGE_MAX: usize = 64;
 
 /// Starts firing schedules.
-pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
-    let owner = Arc::clone(node);
-    for_each_open_hub(node, tasks, "schedules", move |hub| tick_hub(Arc::clone(&owner), hub));
+pub(crate) fn spawn(scheduler: &Arc<Scheduler>, tasks: &Supervisor) {
+    let owner = Arc::clone(scheduler);
+    for_each_open_hub(&scheduler.hub_registry, tasks, "schedules", move |hub| {
+        tick_hub(Arc::clone(&owner), hub)
+    });
 }
 
-async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
-    let ticks = Arc::new(Ticks::new(node, Arc::clone(&hub)));
+async fn tick_hub(scheduler: Arc<Scheduler>, hub: Arc<Hub>) {
+    let ticks = Arc::new(Ticks::new(scheduler, Arc::clone(&hub)));
     for_each_led_partition(&hub, |partition| {
         let ticks = Arc::clone(&ticks);
         Some(move || tick_partition(Arc::clone(&ticks), partition))
@@ -38,10 +41,10 @@ async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
 }
 
 async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
-    ticks.node.time().until_known().await;
+    ticks.scheduler.time.until_known().await;
     let Some(moves) = ticks.hub.schedule_moves(partition) else { return };
     let mut ticker = Ticker::new(&ticks, partition);
-    let task = ticks.node.tasks().reporter(&format!("schedules of {}/{}", ticks.hub.name(), partition.0));
+    let task = ticks.scheduler.tasks.reporter(&format!("schedules of {}/{}", ticks.hub.name(), partition.0));
     loop {
         match moves.take() {
             Some(moved) => moved.into_iter().for_each(|(name, next)| ticker.on_moved(name, next)),

@@ -96,7 +96,7 @@ pub async fn try_open(
 ) -> Result<Arc<Node>, StartError> {
     let config = Loader::new(Profile::Dev)
         .flag("--site", "location.site", site)
-        .flag("--silence", "lease.silence_max", "1s")
+        .flag("test", "lease.failover_timeout", "1s")
         .flag("--replace", "placement.replace_after", "1s")
         .flag("--discard", "placement.discard_forked", &net.discard_forked.to_string())
         .flag("--lease", "serving.lease", &format!("{}s", net.lease.as_secs()))
@@ -140,14 +140,12 @@ pub fn about(id: NodeId) -> RegisterNode {
     }
 }
 
-impl Node {
+impl Member {
     /// The membership of a partition's group, as its leader reports it.
     pub async fn members(&self, hub: HubId, partition: PartitionId) -> Result<Membership, Unavailable> {
-        Ok(self.members_following((hub, partition)).await?.0)
+        Ok(self.node.inspector().members_following((hub, partition)).await?.0)
     }
-}
 
-impl Member {
     /// Starts another node on an empty disk, once the catalog has assigned its id.
     pub async fn with_another(&self, net: &Net, number: u8) -> Member {
         self.with_another_at(net, (number, "none")).await
@@ -159,18 +157,19 @@ impl Member {
         // The founding node must get the first id.
         watch.wait_for(|layout| !layout.nodes.is_empty()).await;
         let join = RegisterNode { join: vec![number; 16].into(), ..about(id) };
-        let given = self.node.register(join).await.expect("the catalog answers").expect("it may join");
+        let given =
+            self.node.catalog.register(join).await.expect("the catalog answers").expect("it may join");
         assert_eq!(given.id, id);
         start_at(net, (id.0, site), platform::fault::SimDisk::new(id.0)).await
     }
 
     pub async fn hub(&self) -> Arc<Hub> {
-        self.node.hub("orders").await.expect("the hub opens")
+        self.node.hubs.get_or_create("orders").await.expect("the hub opens")
     }
 
     /// Waits until the node's serving state equals `serves`.
     pub async fn serves(&self, serves: bool) {
-        until(async || self.node.serves() == serves).await;
+        until(async || self.node.node_lease.serves() == serves).await;
     }
 
     /// Stops the node without notifying its peers, and returns its disk.
@@ -188,7 +187,7 @@ impl Member {
             let groups = [(HubId(0), PartitionId(0)), (hub.id(), PartitionId(0)), (hub.id(), PartitionId(1))];
             for (hub, partition) in groups {
                 loop {
-                    let members = self.node.members(hub, partition).await.unwrap_or_default();
+                    let members = self.members(hub, partition).await.unwrap_or_default();
                     let placed =
                         self.node.catalog().cached().placement(hub, partition).map(|it| it.replicas.len());
                     if members == Membership::of_voters(members.voters.clone())

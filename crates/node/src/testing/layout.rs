@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use engine::catalog::placement::Absent;
+use engine::catalog::placement::UnresponsiveNodes;
 use engine::catalog::{
     ClusterSettings, HubView, Mode, NodeState, NodeView, PlacementView, ReplicaView, Survive,
 };
@@ -59,11 +59,12 @@ pub fn layout() -> Layout {
         backup: Default::default(),
         former_locations: Vec::new(),
         origin: None,
+        key_partitions: 0,
     };
     Layout {
         cluster_settings: ClusterSettings::default(),
         heard_at: std::time::Duration::ZERO,
-        absent: Absent::default(),
+        absent: UnresponsiveNodes::default(),
         planned: Vec::new(),
         is_kept: false,
         voters: [((HubId(1), PartitionId(1)), vec![1])].into(),

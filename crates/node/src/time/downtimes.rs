@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 /// Older ones are joined, which only delays deletions.
 const COUNT_MAX: usize = 64;
@@ -11,9 +10,9 @@ const COUNT_MAX: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 struct Downtime {
     #[prost(message, required, tag = "1")]
-    from: Moment,
+    from: StoredTimestamp,
     #[prost(message, required, tag = "2")]
-    to: Moment,
+    to: StoredTimestamp,
 }
 
 /// Unconfirmed downtimes. They are stored, because the log hides one as soon as it takes an entry.

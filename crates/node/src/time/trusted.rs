@@ -159,7 +159,7 @@ impl TrustedTime {
     }
 
     /// Changes with the status, and when an operator confirms the clock.
-    pub(super) fn changes(&self) -> watch::Receiver<TimeStatus> {
+    pub(crate) fn changes(&self) -> watch::Receiver<TimeStatus> {
         self.status.subscribe()
     }
 

@@ -1,6 +1,6 @@
 //! Applies the change lock to a request before its command reaches the catalog.
 
-use engine::catalog::{AdminOp, Guard, Lock, POLICY_SINCE, RecordAuditEvent, Refusal, Scratch};
+use engine::catalog::{AdminOp, Guard, Lock, RecordAuditEvent, Refusal, Scratch};
 use futures_util::future::BoxFuture;
 use node::catalog::access::audit_event;
 use node::{HubError, Node};
@@ -29,7 +29,7 @@ pub fn check_lock<'a>(
                 return Ok(());
             }
         }
-        if let Some(by) = by.filter(|_| settings.cluster_version() >= POLICY_SINCE) {
+        if let Some(by) = by {
             let event =
                 RecordAuditEvent { refused: true, ..audit_event(operation, on, "the cluster is locked") };
             // The request is refused whether or not the catalog confirms the event.

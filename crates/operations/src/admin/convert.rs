@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use api::duration;
 use api::{HubMode, HubSurvive};
 use engine::catalog::{Mode, Survive};
 use engine::time::Timestamp;
 use runtime::config::Kind;
 use runtime::observe::rfc3339;
-use runtime::values::duration;
 use runtime::values::time::Time;
 
 use super::AdminError;

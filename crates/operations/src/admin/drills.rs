@@ -14,9 +14,10 @@ use super::warnings::warning;
 
 /// The cluster's health findings.
 pub(super) async fn findings(node: &Node) -> Result<Vec<Finding>, Unavailable> {
-    let is_unused = node.is_one_of_several() && node.catalog().cached().cluster_settings.drills_version == 0;
+    let is_unused =
+        node.gateway().is_clustered() && node.catalog().cached().cluster_settings.drills_version == 0;
     let all = if is_unused { Drills::default() } else { node.catalog().drills(None).await? };
-    let now = node.now();
+    let now = node.time().now();
     let active = all.faults.iter().filter(|it| it.is_active(now)).map(|it| {
         warning(
             &codes::FAULT_ACTIVE,
@@ -31,7 +32,7 @@ pub(super) async fn findings(node: &Node) -> Result<Vec<Finding>, Unavailable> {
 
 /// One warning for each kind of drill that has failed or is overdue.
 pub fn warnings(node: &Node, all: &Drills) -> Vec<Warning> {
-    let now = node.now();
+    let now = node.time().now();
     let founded = node.catalog().cached().nodes.iter().map(|it| it.joined).min();
     evaluate(all, &node.config().faults, founded.unwrap_or(now), now)
 }

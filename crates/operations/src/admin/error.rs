@@ -35,6 +35,9 @@ pub enum AdminError {
     /// A precondition of a lease move does not hold.
     #[error("{0}")]
     LeaseMoveRejected(String),
+    /// This node cannot read a secret of a webhook subscription.
+    #[error("{0}")]
+    WebhookSecret(String),
     /// Draining the node is unsafe.
     #[error(transparent)]
     Drain(#[from] DrainBlocker),
@@ -56,6 +59,7 @@ impl AdminError {
             Self::ImmutableField(_) => &codes::SPECIFICATION_CONTRADICTED,
             Self::ReplicaChangeRejected(_) => &codes::REPLICAS_STAY,
             Self::LeaseMoveRejected(_) => &codes::LEASE_CANNOT_MOVE,
+            Self::WebhookSecret(_) => &codes::WEBHOOK_SECRET,
 
             Self::Drain(_) => &codes::NODE_CANNOT_DRAIN,
             Self::Removal(_) => &codes::NODE_IN_USE,

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{MoveMode, NewLeaseMove};
-use engine::catalog::{FOLLOW_WORKERS_SINCE, LeaseCause, MoveReason, NodeState, NodeView, Party};
+use engine::catalog::{LeaseOwner, MoveReason, NodeState, NodeView};
 use engine::id::{HubId, NodeId};
+use engine::partition::feed::command::LeaseCause;
 use node::leases::preflight::Preflight;
 use node::leases::status::LeaseStatus;
 use partition::dispatch::{Needed, NeededKind};
@@ -75,8 +76,10 @@ pub fn choose_target(
     request: &NewLeaseMove,
 ) -> Result<(LeaseCause, Target), AdminError> {
     if let Some(from) = request.from.as_ref().filter(|from| **from != status.lease.owner) {
-        let detail =
-            format!("{hub} is not at site {from:?}: its owner is {}", describe_owner(status.lease.party()));
+        let detail = format!(
+            "{hub} is not at site {from:?}: its owner is {}",
+            describe_owner(status.lease.lease_owner())
+        );
         return Err(AdminError::LeaseMoveRejected(detail));
     }
     match (&request.to, request.release) {
@@ -92,17 +95,13 @@ pub fn choose_target(
     }
 }
 
-/// The reason to record with an operator's move. Older nodes would not store one.
-pub fn reason(status: &LeaseStatus, mode: MoveMode) -> MoveReason {
-    if mode == MoveMode::Forced && status.layout.cluster_settings.cluster_version() >= FOLLOW_WORKERS_SINCE {
-        MoveReason::Forced
-    } else {
-        MoveReason::Unspecified
-    }
+/// The reason to record with an operator's move.
+pub fn reason(mode: MoveMode) -> MoveReason {
+    if mode == MoveMode::Forced { MoveReason::Forced } else { MoveReason::Unspecified }
 }
 
 /// Formats a site and optional app. The text is also part of audit events and approval requests.
-pub fn describe_owner(party: Party<'_>) -> String {
+pub fn describe_owner(party: LeaseOwner<'_>) -> String {
     let app = if party.app.is_empty() { String::new() } else { format!(", app {:?}", party.app) };
     match party.site {
         "" => format!("the site without a name{app}"),
@@ -111,15 +110,19 @@ pub fn describe_owner(party: Party<'_>) -> String {
 }
 
 /// Checks a target against the catalog and node liveness, without querying partitions.
-pub fn check_site_eligible(status: &LeaseStatus, party: Party<'_>) -> Assessment {
+pub fn check_site_eligible(status: &LeaseStatus, party: LeaseOwner<'_>) -> Assessment {
     let mut plan = Assessment::default();
-    let at_site = |site| describe_owner(Party { site, app: "" });
+    let at_site = |site| describe_owner(LeaseOwner { site, app: "" });
     let (to, site) = (party.site, at_site(party.site));
     if let Some(moving) = &status.lease.moving {
-        plan.blockers.push(Blocker::MoveInProgress(describe_owner(moving.party())));
-    } else if party == status.lease.party() {
+        plan.blockers.push(Blocker::MoveInProgress(describe_owner(moving.lease_owner())));
+    } else if party == status.lease.lease_owner() {
         plan.blockers.push(Blocker::AlreadyOwner(describe_owner(party)));
         return plan;
+    }
+    if status.lease.is_every_sites() && to != status.lease.owner {
+        plan.notes
+            .push("every site works, so no work moves; the owner counts again under one-site".to_owned());
     }
     let nodes = nodes_at(status, to);
     if nodes.is_empty() {
@@ -208,7 +211,7 @@ pub fn successors(status: &LeaseStatus) -> Vec<String> {
     let ranked: BTreeSet<(bool, usize, &str)> = sites
         .into_iter()
         .filter(|&(site, _)| {
-            check_site_eligible(status, Party { site, app: &status.lease.app }).blockers.is_empty()
+            check_site_eligible(status, LeaseOwner { site, app: &status.lease.app }).blockers.is_empty()
         })
         .map(|(site, up)| (Some(site) == preferred, up, site))
         .collect();

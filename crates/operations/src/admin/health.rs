@@ -3,22 +3,22 @@
 //! If reports cannot be read, the catalog counts as in error, so a caller that waits for health keeps
 //! waiting.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::{ClusterHealth, HealthFinding, HealthState, LockSummary, SCHEMA, SubjectHealth};
 use engine::catalog::health::{self, Finding, Health, Kind, Policy, Report, Subject, Verdict};
 use engine::catalog::placement::Cluster;
-use engine::catalog::{CLUSTER_VERSION, HubView, Lease};
+use engine::catalog::{HubView, Lease, hubs_by_id};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 use node::catalog::layout::Layout;
-use node::hub::work_reports::HubDiagnosis;
+use node::reports::work_reports::HubDiagnosis;
 use runtime::observe::{codes, rfc3339};
 
 use super::convert::time;
 use super::locks;
-use super::lookup::hub_name;
 use super::quorum::{QuorumLoss, quorum_losses, voting, with_leaving};
 
 /// Tolerated lag in log entries: more than a busy partition writes in a cross-region round trip.
@@ -51,7 +51,7 @@ pub struct HealthInputs {
 pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> ClusterHealth {
     let HealthInputs { layout, cached_at, reports, locks, leases, work, node, node_findings, diagnosis } =
         inputs;
-    let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
+    let (placements, changing, hubs) = (&with_leaving(&layout), BTreeSet::new(), hubs_by_id(&layout.hubs));
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
     // Where voters are unknown, every placed replica was counted as one, which may be too optimistic.
@@ -72,8 +72,8 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     }
     for (hub, summary) in locks {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(hub))) {
-            let name = hub_name(&layout, hub).unwrap_or_default();
-            findings.extend(locks::describe(summary, &name).into_iter().map(|(code, detail)| {
+            let name = hubs.get(&hub).map_or("", |it| &it.name);
+            findings.extend(locks::describe(summary, name).into_iter().map(|(code, detail)| {
                 Finding::own(code.id, Health::Warning, format!("{detail} and `outlast explain {}`", code.id))
             }));
         }
@@ -113,7 +113,7 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     }
     let verdicts = health::judge(found, reports.unwrap_or_default(), policy, now);
     let subjects: Vec<_> =
-        verdicts.into_iter().map(|(subject, verdict)| to_subject(&layout, subject, verdict)).collect();
+        verdicts.into_iter().map(|(subject, verdict)| to_subject(&layout, &hubs, subject, verdict)).collect();
     let health = subjects.first().map_or(HealthState::Error, |cluster| cluster.health);
     ClusterHealth { schema: SCHEMA, health, subjects, cached_at: cached_at.map(rfc3339::since_1970) }
 }
@@ -123,7 +123,8 @@ pub fn of_duplicate(node: &node::Node) -> Option<ClusterHealth> {
     let api::Warning { code, detail, .. } = super::warnings::contested(node)?;
     let findings = vec![Finding::own(&code, Health::Error, detail)];
     let verdict = Verdict { health: Health::Error, findings };
-    let subjects = vec![to_subject(&node.catalog().cached(), Kind::Cluster.into(), verdict)];
+    let subjects =
+        vec![to_subject(&node.catalog().cached(), &BTreeMap::new(), Kind::Cluster.into(), verdict)];
     Some(ClusterHealth { schema: SCHEMA, health: HealthState::Error, subjects, cached_at: None })
 }
 
@@ -168,7 +169,7 @@ fn lease_finding(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Findi
         let detail = format!("owner site {owner:?} is down and the hub has not failed over");
         return Some(Finding::own(codes::LEASE_UNOWNED.id, Health::Error, detail));
     }
-    let placed = layout.placements.iter().filter(|it| it.hub.0 == lease.hub).flat_map(|it| &it.replicas);
+    let placed = layout.placements_of(HubId(lease.hub)).iter().flat_map(|it| &it.replicas);
     let nodes = placed.filter_map(|replica| layout.node(replica.node)).filter(|node| !node.witness);
     let others: BTreeSet<&String> = nodes.map(|node| &node.site).filter(|site| *site != owner).collect();
     let why = if others.is_empty() {
@@ -205,8 +206,13 @@ fn quorum_finding(lack: QuorumLoss) -> Finding {
     Finding::own("voters", health, detail.to_owned())
 }
 
-fn to_subject(layout: &Layout, subject: Subject, verdict: Verdict) -> SubjectHealth {
-    let hub = |id| hub_name(layout, id).unwrap_or_default();
+fn to_subject(
+    layout: &Layout,
+    hubs: &BTreeMap<HubId, &HubView>,
+    subject: Subject,
+    verdict: Verdict,
+) -> SubjectHealth {
+    let hub = |id| hubs.get(&id).map_or("", |it| &it.name);
     let subject = match subject.kind() {
         Kind::Cluster => "cluster".to_owned(),
         Kind::Catalog => "catalog".to_owned(),

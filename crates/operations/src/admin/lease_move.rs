@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{LeaseMoved, MoveMode, NewLeaseMove, SCHEMA};
-use engine::catalog::{AdminOp, Command, Lease, LeaseCause, LeaseChange, MoveLease, Party, Refusal, Reply};
+use engine::catalog::{AdminOp, Command, Lease, LeaseChange, LeaseOwner, MoveLease, Refusal, Reply};
 use engine::id::HubId;
+use engine::partition::feed::command::LeaseCause;
 use futures_util::future::BoxFuture;
 use node::catalog::access::{audit_event, audited, barred};
 use node::leases::claim::{Claim, LeaseError};
@@ -38,7 +39,7 @@ pub fn move_lease<'a>(
 }
 
 async fn read_status(node: &Node, hub: &str) -> Result<LeaseStatus, LeaseError> {
-    Ok(node.read_lease_status(hub).await?.ok_or_else(|| HubError::NotFound(hub.to_owned()))?)
+    Ok(node.leases().status(hub).await?.ok_or_else(|| HubError::NotFound(hub.to_owned()))?)
 }
 
 async fn choose_site(
@@ -52,12 +53,14 @@ async fn choose_site(
     let to = match target {
         handover::Target::Site(site) => Some(site),
         handover::Target::BestOf(sites) => {
-            node.first_with_workers(&*node.known_hub(hub).await?, &sites, &status.lease.app).await
+            node.leases().first_with_workers(&*node.hubs().get(hub).await?, &sites, &status.lease.app).await
         }
     };
     to.map(|to| (cause, to)).ok_or_else(|| {
-        let detail =
-            format!("{hub} stays at {}: no other site is eligible", describe_owner(status.lease.party()));
+        let detail = format!(
+            "{hub} stays at {}: no other site is eligible",
+            describe_owner(status.lease.lease_owner())
+        );
         LeaseError::Coded(&codes::LEASE_CANNOT_MOVE, detail)
     })
 }
@@ -72,14 +75,15 @@ async fn move_from(
 ) -> Result<LeaseMoved, LeaseError> {
     let (cause, to) = choose_site(node, hub, &status, &new).await?;
     let app_after = new.app.as_ref().unwrap_or(&status.lease.app).clone();
-    let party = Party { site: &to, app: &app_after };
+    let party = LeaseOwner { site: &to, app: &app_after };
     let mut found = handover::check_site_eligible(&status, party);
     // Skip querying the partitions if the move is already blocked or is forced.
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
-        let prospect = node.handover_preflight(&node.known_hub(hub).await?, &status.layout, party).await;
+        let prospect =
+            node.leases().handover_preflight(&node.hubs().get(hub).await?, &status.layout, party).await;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
         // An idle hub passes those checks at any site, and would stop with its next instance.
-        if !prospect.has_workers && authorize(caller, Action::Administer, Resource::Hub(hub)).is_err() {
+        if !prospect.has_workers && authorize(caller, Action::Repair, Resource::Hub(hub)).is_err() {
             found.blockers.push(handover::Blocker::NoWorkerConnected(describe_owner(party)));
         }
         let (_, changes) = node.catalog().lease_and_changes(HubId(status.lease.hub)).await?;
@@ -108,7 +112,7 @@ async fn move_from(
     }
     // Audit every forced move: without the partition checks, there may be unknown blockers.
     if new.mode == MoveMode::Forced {
-        let detail = format!("{} to {}", describe_owner(status.lease.party()), describe_owner(party));
+        let detail = format!("{} to {}", describe_owner(status.lease.lease_owner()), describe_owner(party));
         node.catalog()
             .record_audit_event(caller.name(), audit_event(AdminOp::ForceLease, hub, &detail))
             .await?;
@@ -122,7 +126,7 @@ async fn move_from(
         operation: node.platform().fresh_id(),
         seconds_max: new.seconds_max.unwrap_or(SECONDS_MAX),
         epoch_known: 0,
-        reason: handover::reason(&status, new.mode).into(),
+        reason: handover::reason(new.mode).into(),
         app: new.app,
     };
     let (lease, receipt) = execute(node, caller, command).await?;
@@ -159,7 +163,7 @@ async fn execute(
                 "the move was aborted"
             };
             let detail =
-                format!("{why}; the owner is {}, epoch {}", describe_owner(lease.party()), lease.epoch);
+                format!("{why}; the owner is {}, epoch {}", describe_owner(lease.lease_owner()), lease.epoch);
             Err(LeaseError::Coded(&codes::LEASE_WENT_BACK, detail))
         }
         // Another move superseded this one and completed it with a different target.
@@ -168,7 +172,7 @@ async fn execute(
         {
             let detail = format!(
                 "the move ended at a different target; the owner is {}",
-                describe_owner(lease.party())
+                describe_owner(lease.lease_owner())
             );
             Err(LeaseError::Coded(&codes::LEASE_WENT_BACK, detail))
         }
@@ -190,7 +194,7 @@ async fn until_ended(node: &Node, hub: HubId, operation: &str) -> Result<(Lease,
             }
             let detail = format!(
                 "another move superseded this one; the lease is at {}",
-                describe_owner(lease.party())
+                describe_owner(lease.lease_owner())
             );
             return Err(LeaseError::Coded(&codes::LEASE_WENT_BACK, detail));
         }
@@ -202,7 +206,8 @@ async fn until_ended(node: &Node, hub: HubId, operation: &str) -> Result<(Lease,
 pub async fn abort(node: &Node, caller: &Principal, hub: &str) -> Result<Lease, LeaseError> {
     let LeaseStatus { lease, .. } = read_status(node, hub).await?;
     if lease.moving.is_none() {
-        let detail = format!("{hub} has no move in progress: its owner is {}", describe_owner(lease.party()));
+        let detail =
+            format!("{hub} has no move in progress: its owner is {}", describe_owner(lease.lease_owner()));
         return Err(LeaseError::Coded(&codes::LEASE_CANNOT_MOVE, detail));
     }
     let command = MoveLease {
@@ -217,7 +222,7 @@ pub async fn abort(node: &Node, caller: &Principal, hub: &str) -> Result<Lease, 
 
 /// Proposes a lease command, audited under the caller's name.
 pub fn change<'a>(node: &'a Node, caller: &'a Principal, command: Command) -> Pending<'a, Lease> {
-    Box::pin(async move { changed(node.change_lease(audited(caller.name(), command)).await?) })
+    Box::pin(async move { changed(node.catalog().change_lease(audited(caller.name(), command)).await?) })
 }
 
 /// Makes the claimant the owner of a hub, and waits until it is.
@@ -240,7 +245,7 @@ pub fn take_over(node: Arc<Node>, claim: Claim) -> Pending<'static, Lease> {
             // The claimant may be the owner already, or become it through another request.
             Err(failure) => failure,
         };
-        let owned = until_owned(&node, &claim.hub, Party { site: &claim.site, app: &app_after });
+        let owned = until_owned(&node, &claim.hub, LeaseOwner { site: &claim.site, app: &app_after });
         tokio::time::timeout(node.config().http.wait_max, owned)
             .await
             .map_err(|_| in_progress())?
@@ -249,7 +254,7 @@ pub fn take_over(node: Arc<Node>, claim: Claim) -> Pending<'static, Lease> {
 }
 
 /// Waits for any move to `party`. Returns the lease if `party` is then known to hold it.
-async fn until_owned(node: &Node, hub: &str, party: Party<'_>) -> Option<Lease> {
+async fn until_owned(node: &Node, hub: &str, party: LeaseOwner<'_>) -> Option<Lease> {
     loop {
         let lease = read_status(node, hub).await.ok()?.lease;
         if lease.given().1 != party {
@@ -310,6 +315,8 @@ fn changed(reply: Reply) -> Result<Lease, LeaseError> {
         | Refusal::PlanOutdated
         | Refusal::NeedsApproval
         | Refusal::Linked
+        | Refusal::BackupMissing
+        | Refusal::BackupRequired
         | Refusal::ApprovedBySelf => barred(refusal),
     };
     Err(LeaseError::Coded(code, refusal.to_string()))

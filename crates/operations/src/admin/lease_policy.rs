@@ -12,6 +12,8 @@ use engine::catalog::{
 };
 use engine::time::Timestamp;
 use node::catalog::layout::Layout;
+use node::reports::work_reports::WorkReport;
+use partition::dispatch::WorkerFilter;
 use runtime::config::parse_receiver;
 
 use super::AdminError;
@@ -29,6 +31,69 @@ pub(super) fn to_grant(HubWorkerGrant { site, app }: HubWorkerGrant) -> WorkerGr
     WorkerGrant { site, app }
 }
 
+/// Converts an ownership mode from its API form.
+pub fn to_ownership(ownership: HubOwnership) -> Ownership {
+    match ownership {
+        HubOwnership::OneSite => Ownership::OneSite,
+        HubOwnership::EverySite => Ownership::EverySite,
+    }
+}
+
+/// Rejects a policy that the catalog would reject, and names the setting that is in the way.
+pub fn check_policy(hub: &str, policy: &LeasePolicy) -> Result<(), AdminError> {
+    let at_owner = policy.activities.iter().find(|it| it.rule() == PlaceRule::Owner);
+    if let Some(ActivityPlace { activity, .. }) = at_owner.filter(|_| policy.is_every_sites()) {
+        return Err(AdminError::InvalidRequest(format!(
+            "the rule `owner` of activity {activity} does not combine with every-site ownership, where every site \
+             works; give it `site=NAME` or `every-site` with `outlast lease activity`"
+        )));
+    }
+    let Some(part) = policy.flaw() else { return Ok(()) };
+    let failback = policy.fail_back.as_ref().filter(|_| part == "fail_back");
+    let never = format!("turn failback off with `outlast lease failback {hub} --never`");
+    Err(AdminError::InvalidRequest(match failback {
+        Some(_) if policy.is_every_sites() => format!(
+            "failback does not combine with every-site ownership, where no site stands by; {never}, or keep \
+             `outlast lease ownership {hub} one-site`"
+        ),
+        Some(_) if policy.preferred.is_none() => {
+            format!(
+                "failback needs a preferred site; set one with `outlast lease prefer {hub} SITE`, or {never}"
+            )
+        }
+        Some(it) if it.stable_seconds.saturating_mul(1_000) < policy.silence_ms => format!(
+            "failback after {} s is sooner than the failover timeout of {} ms, which would cause flapping",
+            it.stable_seconds, policy.silence_ms
+        ),
+        Some(_) => {
+            "the failback window must not be empty, and its probe URL must be at most 1,024 bytes".to_owned()
+        }
+        None if part == "silence_max" => "the failover timeout must be 0, or from 1s to 10m".to_owned(),
+        None => format!("the lease's {part} are too many, or one has an invalid name"),
+    }))
+}
+
+/// Rejects a policy that takes the work from all the workers that have it. Where every site works, a drain does so at
+/// once, without the checks of a handover.
+pub fn check_workers_remain(
+    hub: &str,
+    lease: &Lease,
+    wanted: &LeasePolicy,
+    report: &WorkReport,
+) -> Result<(), AdminError> {
+    let has_workers = |policy| {
+        let workers = WorkerFilter::of_owner(policy, lease.lease_owner());
+        report.worker_groups().any(|(site, app)| workers.includes(site, app))
+    };
+    if has_workers(wanted) || !has_workers(&lease.policy) {
+        return Ok(());
+    }
+    Err(AdminError::InvalidRequest(format!(
+        "all workers of task hub {hub} would be at drained sites ({}); first start one at another site",
+        wanted.drained.join(", ")
+    )))
+}
+
 /// Applies a request to a policy. Omitted fields are unchanged.
 pub fn merge_policy(
     before: LeasePolicy,
@@ -39,10 +104,6 @@ pub fn merge_policy(
     let pause = new.failover_paused_for.map(pause).transpose()?;
     let failure_timeout = |text: String| parse_span("failover_timeout", &text, FAILOVER_TIMEOUT_MAX);
     let failure_timeout = new.failure_timeout.map(failure_timeout).transpose()?;
-    let ownership = new.ownership.map(|ownership| match ownership {
-        HubOwnership::OneSite => Ownership::OneSite.into(),
-        HubOwnership::EverySite => Ownership::EverySite.into(),
-    });
     let other_apps = new.other_apps.map(|other_apps| match other_apps {
         HubOtherApps::Refused => OtherApps::Refused.into(),
         HubOtherApps::StandBy => OtherApps::StandBy.into(),
@@ -62,7 +123,7 @@ pub fn merge_policy(
             Some(site) => Some(site).filter(|site| !site.is_empty()),
             None => before.preferred,
         },
-        ownership: ownership.unwrap_or(before.ownership),
+        ownership: new.ownership.map_or(before.ownership, |it| to_ownership(it).into()),
         failover_paused_until: match pause {
             Some(pause) => (!pause.is_zero()).then(|| now.plus(pause).into()),
             None => before.failover_paused_until,
@@ -90,9 +151,8 @@ pub fn check_app(app: &str) -> Result<(), AdminError> {
 }
 
 /// Builds the command that replaces a policy. Sites that have lost their last node do not block it.
-pub fn set_policy_command(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
-    let keeps_sites = layout.cluster_settings.cluster_version() >= engine::catalog::KEEPS_SITES_SINCE;
-    SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
+pub fn set_policy_command(lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
+    SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites: true }
 }
 
 /// Rejects a newly referenced site that has no node able to lead. The catalog would too, but without naming

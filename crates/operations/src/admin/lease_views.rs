@@ -4,9 +4,8 @@ use api::{
     HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubWorkerGrant, LeaseLogPosition, LeaseReceipt,
     MovePreflight, PendingFailback, SCHEMA, UnknownWrite,
 };
-use engine::catalog::{
-    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership,
-};
+use engine::catalog::{self, Lease, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership};
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
 use node::leases::preflight::Preflight;
 use runtime::webhook::envelope::cause;
@@ -18,6 +17,7 @@ pub fn lease(lease: &Lease, hub: &str) -> HubLease {
     let wanted = &lease.policy;
     HubLease {
         as_of: None,
+        outlook: None,
         schema: SCHEMA,
         hub: hub.to_owned(),
         owner: lease.owner.clone(),

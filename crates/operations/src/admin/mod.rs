@@ -20,12 +20,14 @@ pub mod lookup;
 pub mod nodes;
 pub mod placement;
 pub mod planner;
+pub mod production;
 pub mod quorum;
 pub mod replicas;
-mod site_names;
-pub mod tolerance;
+pub mod retention;
+pub(crate) mod site_names;
+pub mod subscriptions;
 pub mod warnings;
-mod workers;
+pub(crate) mod workers;
 
 pub use change_lock::check_lock;
 pub use error::AdminError;

@@ -11,8 +11,8 @@ use api::{
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
     AdminOp, ClusterSettings, Command, CreateHub, DeleteHub, HubView, IdReuse, Lease, LeasePolicy, Lock,
-    Mode, NodeState, NodeView, PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings,
-    SetLimits, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
+    Mode, NodeState, NodeView, PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, SetClusterSettings, SetLimits,
+    SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::id::NodeId;
 use engine::time::Timestamp;
@@ -163,7 +163,7 @@ async fn plan_hub<C: PlanContext>(
 
 /// Also updates the lease to its state after the step.
 fn undelete(name: &str, status: &mut LeaseStatus) -> Step {
-    let (drained, mut detail) = (status.drained_for_undelete(), String::new());
+    let (drained, mut detail) = (status.drained.clone(), String::new());
     if let Some(lease) = status.lease.with_drained_sites(&drained) {
         (status.lease, detail) = (lease, format!("drained sites: {}", drained.join(", ")));
     }
@@ -189,7 +189,7 @@ fn plan_limits(layout: &Layout, name: &str, wanted: &HubSpec) -> Result<Vec<Step
         layout.hubs.iter().find(|it| it.name == name).map(|it| it.limits.clone()).unwrap_or_default();
     let changes = super::limits::plan(name, before, wanted)?.into_iter();
     Ok(changes
-        .map(|(detail, set)| step(("set-limits", name), detail, None, Command::SetLimits(set)))
+        .map(|(detail, danger, set)| step(("set-limits", name), detail, danger, Command::SetLimits(set)))
         .collect())
 }
 
@@ -272,27 +272,16 @@ async fn create<C: PlanContext>(
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
         let before = hub.policy.take().unwrap_or_default();
-        hub.policy = Some(policy(layout, &before, lease, context.now())?);
+        hub.policy = Some(policy(layout, (name, &before), lease, context.now())?);
         detail += &format!(", lease {}", describe_lease(lease));
     }
     let alone = (hub.replicas_target == 1)
         .then(|| "one replica: the hub is unavailable while its node is down".to_owned());
-    let is_opened = hub.policy.as_ref().is_some_and(LeasePolicy::is_every_sites);
     let twin = layout.hubs.iter().find(|it| it.name.eq_ignore_ascii_case(name));
     let twin =
         twin.map(|it| format!("a second hub, whose name differs from task hub {} only in case", it.name));
     let danger = alone.into_iter().chain(twin).reduce(|one, other| format!("{one}; {other}"));
-    let step = step(("create-hub", name), detail, danger, Command::CreateHub(hub));
-    Ok(if is_opened { to_every_site(name, step) } else { step })
-}
-
-/// Marks a step that enables `every_site` ownership as dangerous and subject to two-person approval.
-fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
-    let danger = "workers of every site receive the hub's work, without isolation";
-    change.danger =
-        Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
-    commands.insert(0, Command::RecordAuditEvent(audit_event(AdminOp::LetEverySiteWork, hub, "")));
-    (change, commands)
+    Ok(step(("create-hub", name), detail, danger, Command::CreateHub(hub)))
 }
 
 /// Rejects changes to values that are fixed at creation.
@@ -317,21 +306,25 @@ fn plan_lease(
     (hub, lease): (&str, &Lease),
     wanted: &LeaseSpec,
 ) -> Result<Option<Step>, AdminError> {
-    let policy = policy(layout, &lease.policy, wanted, now)?;
+    let policy = policy(layout, (hub, &lease.policy), wanted, now)?;
     if policy == lease.policy {
         return Ok(None);
     }
     let is_opened = policy.is_every_sites() && !lease.is_every_sites();
-    let set = Command::SetLeasePolicy(set_policy_command(layout, lease, policy));
-    let step = step(("set-lease-policy", hub), describe_lease(wanted), None, set);
-    Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
+    let set = Command::SetLeasePolicy(set_policy_command(lease, policy));
+    let mut step = step(("set-lease-policy", hub), describe_lease(wanted), None, set);
+    if is_opened {
+        // Standby workers start to receive work, which two-person approval covers.
+        step.1.insert(0, Command::RecordAuditEvent(audit_event(AdminOp::LetEverySiteWork, hub, "")));
+    }
+    Ok(Some(step))
 }
 
 /// Computes the desired policy. Specifications use whole lists and absolute times, so reapplying is
 /// idempotent.
 fn policy(
     layout: &Layout,
-    before: &LeasePolicy,
+    (hub, before): (&str, &LeasePolicy),
     wanted: &LeaseSpec,
     now: Timestamp,
 ) -> Result<LeasePolicy, AdminError> {
@@ -365,14 +358,7 @@ fn policy(
         policy.failover_paused_until = until.filter(|until| *until > now).map(Into::into);
     }
     check_new_sites(layout, before, &policy)?;
-    let invalid = |part: &str| {
-        AdminError::InvalidRequest(match part {
-"fail_back" => "lease.failback needs a preferred site, one-site ownership, an `after` of at least failover_timeout, and a valid window and probe_url".to_owned(),
-"silence_max" => "lease.failover_timeout must be 0, or from 1s to 10m".to_owned(),
-_ => format!("lease.{part}: {}", Refusal::LeaseInvalid),
-})
-    };
-    policy.flaw().map(invalid).map_or(Ok(policy), Err)
+    lease_policy::check_policy(hub, &policy).map(|()| policy)
 }
 
 /// Formats the specified lease fields on one line.

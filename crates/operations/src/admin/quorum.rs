@@ -101,6 +101,25 @@ fn unavailable_nodes(layout: &Layout) -> BTreeSet<NodeId> {
     layout.absent.nodes.keys().copied().chain([UNKNOWN_NODE]).collect()
 }
 
+/// Hubs whose tolerance may be overstated, because their voters are unknown or changing.
+pub(crate) fn unsure(layout: &Layout) -> BTreeSet<HubId> {
+    let is_sure = |placement: &PlacementView| {
+        let group = (placement.hub, placement.partition);
+        let is_placed = |voter: &u64| placement.replicas.iter().any(|replica| replica.replica == *voter);
+        let are_placed = layout.voters.get(&group).is_some_and(|voters| voters.iter().all(is_placed));
+        layout.nodes.is_empty() || (are_placed && !layout.joint.contains_key(&group))
+    };
+    layout.placements.iter().filter(|placement| !is_sure(placement)).map(|placement| placement.hub).collect()
+}
+
+/// The hubs with a partition that has no quorum without these nodes, and the catalog if it has none.
+pub(crate) fn stopped_by(layout: &Layout, lost: &BTreeSet<NodeId>) -> BTreeSet<HubId> {
+    let down = &(&unavailable_nodes(layout) | &layout.absent.full) | lost;
+    let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| voter_sets(layout, it)).collect();
+    let groups = assess_tolerance(&[], &[], &needed, &down).groups;
+    groups.into_iter().filter(|group| group.losses == 0).map(|group| group.hub).collect()
+}
+
 /// Computes fault tolerance. A loss is tolerated only if every voter set keeps a quorum of placed replicas.
 pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
     let (mut down, mut lacks) = (unavailable_nodes(layout), quorum_losses(layout));

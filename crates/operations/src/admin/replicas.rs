@@ -1,10 +1,10 @@
 //! Safety checks for manual changes to the replicas and leader of a partition.
 
+use control::repair::without;
 use engine::catalog::placement::{Requirements, Warning, barred, loads, warnings};
-use engine::catalog::{HubView, Lease, NodeState, NodeView, Ownership, PlaceReplicas, PlacementView};
+use engine::catalog::{HubView, Lease, NodeState, NodeView, PlaceReplicas, PlacementView};
 use engine::id::{NodeId, PartitionId};
 use node::catalog::layout::Layout;
-use node::replicas::repair::without;
 
 use super::AdminError::{self, ReplicaChangeRejected};
 use super::lookup::{find_hub, find_node};
@@ -168,7 +168,7 @@ pub fn cannot_lead(
     if layout.absent.is_silent(node.id) {
         return Some(format!("{name} is unresponsive"));
     }
-    let one_site = lease.policy.ownership() == Ownership::OneSite;
+    let one_site = !lease.is_every_sites();
     let is_elsewhere = one_site && !at_site(node.id) && placement.replicas.iter().any(|it| at_site(it.node));
     is_elsewhere.then(|| format!("{name} is not at the site that owns the task hub, {site:?}"))
 }

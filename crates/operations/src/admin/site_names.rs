@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One warning for each set of names that differ only in case.
-pub(super) fn case_conflicts<'a>(sites: impl Iterator<Item = &'a str>) -> Vec<String> {
+pub(crate) fn case_conflicts<'a>(sites: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut spellings: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for site in sites {
         spellings.entry(site.to_lowercase()).or_default().insert(site);

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use api::{Degraded, Warning};
 use engine::catalog::health::{self, Health, Report};
-use engine::catalog::placement::{Absence, Absent, all_in_one};
-use engine::catalog::{CredentialView, HubView, Lease, NodeView, Party};
+use engine::catalog::placement::{UnresponsiveNode, UnresponsiveNodes, all_in_one};
+use engine::catalog::{CredentialView, HubView, Lease, LeaseOwner, NodeView};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use node::Node;
-use node::hub::blocked::{Blocked, BlockedWork};
-use node::hub::work_reports::HubDiagnosis;
+use node::hub::tick_problems::{TickCause, TickProblem};
 use node::queued::Queued;
-use node::schedules::problems::{TickCause, TickProblem};
-use partition::dispatch::{AbandonedItem, Kind, Queue};
+use node::reports::blocked::{Blocked, BlockedWork};
+use node::reports::work_reports::HubDiagnosis;
+use partition::dispatch::{AbandonedItem, BackupWait, Kind, Queue};
 use runtime::config::{Config, Value};
 use runtime::observe::{codes, rfc3339};
 
@@ -75,12 +75,21 @@ pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
         .into_iter()
         .chain(returned)
         .chain(of_blocked(name, &diagnosis.blocked))
+        .chain(report.backup_wait.iter().map(|wait| of_backup_wait(name, wait)))
         .chain(near_limit(diagnosis))
         .chain(unresponsive)
         .chain(super::workers::warnings(diagnosis))
         .chain(of_webhooks(diagnosis))
         .chain(largest(report.ticks.clone(), |_| 1, |problem| of_schedule(name, problem)))
         .collect()
+}
+
+fn of_backup_wait(hub: &str, BackupWait { activities, name, waited, cause }: &BackupWait) -> Warning {
+    let what = if *activities == 1 { "activity waits" } else { "activities wait" };
+    let cause = cause.as_deref().unwrap_or("an upload has not finished");
+    let detail =
+        format!("hub {hub}: {activities} {what} for the backup, {name:?} for {}: {cause}", span(*waited));
+    warning(&codes::AWAITING_BACKUP, detail)
 }
 
 fn of_schedule(hub: &str, TickProblem { schedule, cause, .. }: &TickProblem) -> Warning {
@@ -114,9 +123,9 @@ fn of_webhooks(HubDiagnosis { name, report, dead_letters, .. }: &HubDiagnosis) -
 
 /// Warns about rejected workers.
 pub fn of_refused(HubDiagnosis { name, lease, report, .. }: &HubDiagnosis) -> Vec<Warning> {
-    let owner = lease.as_ref().map_or_else(String::new, |lease| lease.party().to_string());
+    let owner = lease.as_ref().map_or_else(String::new, |lease| lease.lease_owner().to_string());
     let refused = report.refused.iter().map(|((site, app), ago)| {
-        let who = if app.is_empty() { "no app".to_owned() } else { Party { site, app }.to_string() };
+        let who = if app.is_empty() { "no app".to_owned() } else { LeaseOwner { site, app }.to_string() };
         let detail =
             format!("hub {name} is owned by {owner}; a worker of {who} was refused {} ago", span(*ago));
         warning(&codes::WORKER_OF_ANOTHER_APP, detail)
@@ -152,10 +161,10 @@ fn abandoned_items(hub: &str, returned: &AbandonedItem) -> Warning {
 /// Warns about errors on other nodes, since a caller behind a load balancer cannot choose the node.
 pub fn of_others(reports: &[Report], nodes: &[NodeView], me: NodeId, now: Timestamp) -> Option<Warning> {
     let errors = reports.iter().filter(|report| report.health_at(now) == Health::Error);
-    let mut named = errors.filter_map(|Report { about, .. }| {
+    let mut named = errors.filter_map(|Report { key, .. }| {
         let node =
-            nodes.iter().find(|node| node.id != me && about.subject.kind() == health::Kind::Node(node.id))?;
-        Some(format!("{} ({})", node.name, about.property))
+            nodes.iter().find(|node| node.id != me && key.subject.kind() == health::Kind::Node(node.id))?;
+        Some(format!("{} ({})", node.name, key.property))
     });
     let first = named.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
     let more = if named.next().is_some() { " and more" } else { "" };
@@ -202,18 +211,14 @@ pub fn of_locks(hub: &api::Hub) -> Vec<Warning> {
     warnings.map(|(code, detail)| warning(code, format!("hub {}: {detail}", hub.name))).collect()
 }
 
-/// Warns about a failed owner, `every_site` ownership and drained sites.
+/// Warns about a failed owner and drained sites.
 pub fn of_ownership(hub: &str, lease: &Lease) -> Vec<Warning> {
-    let unusual = if lease.is_every_sites() {
-        Some(warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")))
-    } else {
-        let detail = || format!("hub {hub}: owner site {:?} is down", lease.owner);
-        lease.unowned_since.map(|_| warning(&codes::LEASE_UNOWNED, detail()))
-    };
+    let is_down = (lease.unowned_since.is_some() && !lease.is_every_sites())
+        .then(|| warning(&codes::LEASE_UNOWNED, format!("hub {hub}: owner site {:?} is down", lease.owner)));
     let drained = &lease.policy.drained;
     let is_drained = (!drained.is_empty())
         .then(|| warning(&codes::SITE_DRAINED, format!("hub {hub}: drained sites: {}", drained.join(", "))));
-    unusual.into_iter().chain(is_drained).collect()
+    is_down.into_iter().chain(is_drained).collect()
 }
 
 /// Warns about settings that name an unknown hub, once any hub exists.
@@ -271,7 +276,8 @@ pub fn one_domain(hub: &HubView, nodes: &[NodeView]) -> Option<Warning> {
 
 /// Warns if the node has lost its node lease.
 pub fn not_serving(node: &Node) -> Option<Warning> {
-    (!node.serves()).then(|| without_seeds(&node.seeds_missing()))
+    (!node.node_lease().serves())
+        .then(|| without_seeds(&node.node_lease().seeds_missing(&node.catalog().cached())))
 }
 
 fn without_seeds((missing, seeds): &(Vec<String>, usize)) -> Warning {
@@ -284,11 +290,14 @@ fn without_seeds((missing, seeds): &(Vec<String>, usize)) -> Warning {
 
 /// Warns about the clock and log time.
 pub fn of_clock(node: &Node) -> impl Iterator<Item = Warning> {
-    node.clock_conditions(Duration::ZERO).into_iter().map(|it| warning(it.code, it.detail))
+    node.clock_monitor().conditions(Duration::ZERO).into_iter().map(|it| warning(it.code, it.detail))
 }
 
 /// Warns about a slow disk or slow links.
-pub fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Iterator<Item = Warning> {
+pub fn slow(
+    NodeView { id, name, .. }: &NodeView,
+    absent: &UnresponsiveNodes,
+) -> impl Iterator<Item = Warning> {
     let disk = absent.slow.get(id).map(|_| warning(&codes::SYNC_SLOW, format!("the disk of {name} is slow")));
     let links = absent
         .slow_links
@@ -298,8 +307,8 @@ pub fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Itera
 }
 
 /// Warns about an unresponsive node.
-pub fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
-    let Absence { since, replaced_at } = absent.nodes.get(&node.id)?;
+pub fn silent(node: &NodeView, absent: &UnresponsiveNodes) -> Option<Warning> {
+    let UnresponsiveNode { since, replaced_at } = absent.nodes.get(&node.id)?;
     let then = match replaced_at {
         None => {
             "its replicas are not replaced, because at least half of all nodes are unresponsive".to_owned()
@@ -441,9 +450,12 @@ mod tests {
     fn unresponsive_node_warning_describes_replica_replacement() {
         let minutes = |count: u64| Duration::from_secs(60 * count);
         let warnings_of = |replaced_at: Option<Duration>| {
-            let absence = Absence { since: minutes(7), replaced_at };
-            let absent =
-                Absent { at: minutes(10), nodes: [(NodeId(2), absence)].into(), ..Absent::default() };
+            let absence = UnresponsiveNode { since: minutes(7), replaced_at };
+            let absent = UnresponsiveNodes {
+                at: minutes(10),
+                nodes: [(NodeId(2), absence)].into(),
+                ..UnresponsiveNodes::default()
+            };
             let warnings: Vec<Warning> =
                 layout().nodes.iter().filter_map(|node| silent(node, &absent)).collect();
             assert_eq!(warnings.len(), 1);
@@ -471,7 +483,7 @@ mod tests {
             |lease: &Lease| of_ownership("orders", lease).into_iter().map(|it| it.code).collect::<Vec<_>>();
         assert_eq!(warnings_of(&lease), [codes::LEASE_UNOWNED.id]);
         lease.policy.set_ownership(Ownership::EverySite);
-        assert_eq!(warnings_of(&lease), [codes::OWNED_BY_EVERY_SITE.id]);
+        assert_eq!(warnings_of(&lease), [""; 0]);
     }
 
     #[test]

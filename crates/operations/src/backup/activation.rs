@@ -5,12 +5,13 @@ use std::time::Duration;
 use engine::catalog::{HubView, NodeState, PlacementPolicy};
 use engine::id::PartitionId;
 use engine::partition::maintenance::Operation;
-use node::catalog::layout::{Layout, VotersOf};
+use node::catalog::layout::Layout;
+use node::replicas::inspector::VotersOf;
 use node::{Hub, Node};
 use partition::messages::Unavailable;
 use procedures::OperationError;
 
-use super::ObjectStores;
+use super::publish::Publisher;
 
 /// How long a leader has to report its voters.
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
@@ -52,10 +53,11 @@ pub(super) async fn count_under_replicated(
     view: &HubView,
     needed: Voters,
 ) -> Result<usize, Unavailable> {
-    if !node.is_one_of_several() {
+    if !node.gateway().is_clustered() {
         return Ok(0);
     }
-    let layout = Box::pin(node.layout_with_voters(&VotersOf::Hub(view.name.clone()), VOTERS_WAIT)).await?;
+    let layout =
+        Box::pin(node.inspector().layout_with_voters(&VotersOf::Hub(view.name.clone()), VOTERS_WAIT)).await?;
     let needed = match needed {
         Voters::Minimum => view.replicas_min as usize,
         // Placement keeps a single replica in a cluster of two nodes.
@@ -66,7 +68,7 @@ pub(super) async fn count_under_replicated(
     Ok((0..view.partitions).filter(|it| voters(*it) < needed).count())
 }
 
-impl ObjectStores {
+impl Publisher {
     /// Points the partitions at the hub's archive. Call it before the thaw, so that no write misses the backup.
     pub(crate) async fn start_backup(
         &self,

@@ -5,78 +5,124 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::frontier::{Frontier, Mark};
-use archive::objects::LogEntry;
+use archive::objects::{Frontier, LogEntry, Mark};
 use archive::writer::{self, Snapshot};
 use archive::{Archive, Error};
-use engine::catalog::backup::BackupConfig;
 use engine::id::{NodeId, PartitionId};
 use engine::partition::effect::Reply;
-use engine::partition::maintenance::{FROZEN_SUPERSEDED, Maintenance, Operation};
+use engine::partition::maintenance::{BackupConfig, FROZEN_SUPERSEDED, Maintenance, Operation};
 use engine::time::Timestamp;
 use futures_util::future::join;
-use node::{Hub, for_each_leadership};
+use node::{Hub, Node, for_each_leadership, for_each_open_hub};
 use partition::core::Partition;
 use partition::maintenance::{MaintenanceStatus, Signals};
 use partition::messages::Unavailable;
 use procedures::OperationError;
-use procedures::uploader::{Host, Uploader, upload_remainder};
+use procedures::uploader::{Host, Uploader, upload_unarchived_tail};
 use runtime::observe::codes::{self, Code};
-use runtime::tasks::{join_subtasks, propagate_panic};
-use tokio::sync::watch;
+use runtime::tasks::{Supervisor, join_subtasks, propagate_panic};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use super::clock_watch::{ClockWatch, Seen};
+use super::after_backup::Releaser;
+use super::clock_watch::{ClockWatch, ObservedSkews};
 use super::events::FeedReporter;
-use super::history::fork_error;
-use super::{BackupService, off_runtime};
+use super::frontiers::Frontiers;
+use super::history::{ForkDetector, fork_error};
+use super::upload_requests::{Stored, UploadRequests, Uploads};
+use super::{ObjectStores, TRANSFERS_MAX, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the former store of a moved backup may delay the first upload to the new one.
-const REMAINDER_WAIT: Duration = Duration::from_secs(3);
-/// How long a leader holds the remainder for that store.
-const REMAINDER_KEEP: Duration = Duration::from_secs(60);
-/// The cluster version from which messages name their dependency after backup is disabled. A remainder needs that.
-const DEPENDENCIES_KEPT_SINCE: u32 = 6;
+const UNARCHIVED_TAIL_WAIT: Duration = Duration::from_secs(3);
+/// How long a leader holds the unarchived tail for that store.
+const UNARCHIVED_TAIL_KEEP: Duration = Duration::from_secs(60);
+/// The least time between the starts of two uploads that activities wait for. It bounds the requests to the store, and
+/// the segments that a standby has to fetch one by one.
+const AWAITED_INTERVAL: Duration = Duration::from_millis(100);
 const CLOCK_POLL: Duration = Duration::from_secs(1);
 const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
-pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
+/// What the partition leaders of a node upload with.
+#[derive(Debug)]
+struct Archiver {
+    node: Arc<Node>,
+    stores: Arc<ObjectStores>,
+    frontiers: Arc<Frontiers>,
+    forks: ForkDetector,
+    requests: UploadRequests,
+    /// Bounds the snapshots that are uploaded at once.
+    snapshots: Semaphore,
+}
+
+pub(super) fn spawn(
+    stores: &Arc<ObjectStores>,
+    frontiers: &Arc<Frontiers>,
+    forks: ForkDetector,
+    tasks: &Supervisor,
+) {
+    let archiver = Arc::new(Archiver {
+        node: Arc::clone(&stores.node),
+        stores: Arc::clone(stores),
+        frontiers: Arc::clone(frontiers),
+        forks,
+        requests: UploadRequests::new(&stores.node),
+        snapshots: Semaphore::new(TRANSFERS_MAX),
+    });
+    tasks.spawn("backup requests", &archiver, |archiver, _| async move { archiver.requests.serve().await });
+    for_each_open_hub(stores.node.hub_registry(), tasks, "backup archiver", move |hub| {
+        run_hub(Arc::clone(&archiver), hub)
+    });
+}
+
+async fn run_hub(archiver: Arc<Archiver>, hub: Arc<Hub>) {
+    let uploads = archiver.requests.of_hub(&hub);
     let task_of = |partition| {
         let (signals, leader) = (
             hub.signals(partition)?,
             Leader {
-                service: Arc::clone(&service),
+                archiver: Arc::clone(&archiver),
                 hub: Arc::clone(&hub),
                 partition,
                 answered: watch::Sender::default(),
                 is_owner_checked: watch::Sender::default(),
                 skews: watch::Sender::default(),
+                uploads: Arc::clone(&uploads),
+                exchanged: watch::Sender::default(),
             },
         );
         Some(move || leader.clone().run(signals.clone()))
     };
-    for_each_leadership(&hub, task_of).await;
+    let releaser = Releaser::new(&hub, (&archiver.stores, &archiver.frontiers), &uploads);
+    tokio::select! {
+        biased;
+        () = for_each_leadership(&hub, task_of) => {}
+        () = releaser.run() => {}
+    }
 }
 
 /// A partition that this node leads.
 #[derive(Clone)]
 struct Leader {
-    service: Arc<BackupService>,
+    archiver: Arc<Archiver>,
     hub: Arc<Hub>,
     partition: PartitionId,
     /// The nodes that took part in the last exchange of marks.
     answered: watch::Sender<Vec<NodeId>>,
     /// Whether a check of the archive's ownership has passed in this leadership and configuration.
     is_owner_checked: watch::Sender<bool>,
-    skews: watch::Sender<Seen>,
+    skews: watch::Sender<ObservedSkews>,
+    /// Of all partitions of the hub.
+    uploads: Arc<[Uploads]>,
+    /// The last exchange of marks, once an activity has waited for this partition.
+    exchanged: watch::Sender<Option<Stored>>,
 }
 
 impl Leader {
     /// Runs one archiver for each backup configuration.
     async fn run(self, mut signals: watch::Receiver<Signals>) {
-        let mut remainders = JoinSet::new();
+        let mut unarchived_tails = JoinSet::new();
         while let Ok(Some(generation)) = signals.wait_for(|it| it.backup.is_some()).await.map(|it| it.backup)
         {
             let archiving = Box::pin(self.upload(generation, signals.clone()));
@@ -88,39 +134,59 @@ impl Leader {
                 () = Box::pin(self.watch_clock()) => {}
             }
             let is_owner_checked = *self.is_owner_checked.borrow();
-            remainders.spawn(self.clone().finish_archive(generation, is_owner_checked));
-            drop(tokio::time::timeout(REMAINDER_WAIT, join_subtasks(&mut remainders)).await);
+            let former = Self { exchanged: watch::Sender::default(), ..self.clone() };
+            unarchived_tails.spawn(former.finish_archive(generation, is_owner_checked));
+            drop(tokio::time::timeout(UNARCHIVED_TAIL_WAIT, join_subtasks(&mut unarchived_tails)).await);
         }
     }
 
-    /// Uploads the remainder of the archive of `generation`, if any. If that fails, a replay reports the gap.
+    /// Uploads the unarchived tail of the archive of `generation`, if any. If that fails, a replay reports the gap.
     async fn finish_archive(self, generation: u64, is_owner_checked: bool) {
         let upload = async {
-            let remainder = self.hub.visit(self.partition, Partition::take_remainder).await?;
+            let unarchived_tail = self.hub.visit(self.partition, Partition::take_unarchived_tail).await?;
             let is_ours = |state: &Maintenance| state.config.generation == generation && is_owner_checked;
-            let Some(remainder) =
-                remainder.filter(|it| is_ours(&it.state) && it.state.progress.error.is_empty())
+            let Some(unarchived_tail) =
+                unarchived_tail.filter(|it| is_ours(&it.state) && it.state.progress.error.is_empty())
             else {
                 return Ok::<_, OperationError>(());
             };
-            let archive = self.archive(&remainder.state.config)?;
+            let archive = self.archive(&unarchived_tail.state.config)?;
             let current = self.local_status().await?;
-            if !current.state.config.is_enabled() && archive.bucket.cluster_version < DEPENDENCIES_KEPT_SINCE
-            {
-                return Ok(());
-            }
-            let status = MaintenanceStatus { state: remainder.state.clone(), ..current };
+            let status = MaintenanceStatus { state: unarchived_tail.state.clone(), ..current };
             self.clock().copy(&archive, &status).await?;
-            Ok(upload_remainder(&self, (&archive, self.partition.0), &remainder, writer::SEGMENT_BYTES)
-                .await?)
+            Ok(upload_unarchived_tail(
+                &self,
+                (&archive, self.partition.0),
+                &unarchived_tail,
+                writer::SEGMENT_BYTES,
+            )
+            .await?)
         };
-        let why = match tokio::time::timeout(REMAINDER_KEEP, Box::pin(upload)).await {
+        let why = match tokio::time::timeout(UNARCHIVED_TAIL_KEEP, Box::pin(upload)).await {
             Ok(Ok(())) => return,
             Ok(Err(why)) => why.to_string(),
-            Err(_) => format!("no response within {REMAINDER_KEEP:?}"),
+            Err(_) => format!("no response within {UNARCHIVED_TAIL_KEEP:?}"),
         };
         let (hub, partition) = (self.hub.name(), self.partition.0);
         tracing::info!(hub, partition, why, "the former backup location lacks its last entries");
+    }
+
+    fn uploads(&self) -> &Uploads {
+        &self.uploads[self.partition.0 as usize]
+    }
+
+    /// Runs a round, and reports its outcome once an activity has waited for this partition.
+    async fn round(&self, uploader: &mut Uploader<'_, Self>) -> Option<(Archive, u64)> {
+        let is_reported = self.uploads().is_in_use();
+        if is_reported && self.uploads().take_head_due() {
+            uploader.renew_head();
+        }
+        let snapshot = uploader.round().await;
+        if is_reported {
+            let stored = uploader.archived.zip(self.exchanged.borrow().clone());
+            self.uploads().report(stored.map(|(upto, it)| Stored { upto, ..it }));
+        }
+        snapshot
     }
 
     async fn local_status(&self) -> Result<MaintenanceStatus, Unavailable> {
@@ -143,7 +209,7 @@ impl Leader {
     }
 
     fn clock(&self) -> ClockWatch<'_> {
-        ClockWatch { node: &self.service.node, hub: &self.hub, partition: self.partition, seen: &self.skews }
+        ClockWatch { node: &self.archiver.node, hub: &self.hub, partition: self.partition, seen: &self.skews }
     }
 
     /// Runs beside the uploads and the reports, which may hang.
@@ -158,13 +224,14 @@ impl Leader {
 
     /// Updates metrics and health independently of uploads, which may hang.
     async fn report_regularly(&self) {
-        let (node, hub, partition) = (&self.service.node, self.hub.name(), self.partition.0);
+        let (node, hub, partition) = (&self.archiver.node, self.hub.name(), self.partition.0);
         let (config, reporter) = (&node.config().backup, node.metrics().backups.reporter(hub));
         let mut feed = FeedReporter::of_archiver(self.partition);
         let mut inherited = None;
         loop {
             if let Ok(status) = self.local_status().await {
-                let (now, inherited) = (node.time_of_day(), *inherited.get_or_insert(status.exposed_since()));
+                let (now, inherited) =
+                    (node.time().time_of_day(), *inherited.get_or_insert(status.exposed_since()));
                 let problem = problem(hub, &status, &[], now, config.rpo_warning);
                 if reporter.report(self.exposed_since(&status, inherited, now), problem.clone()) {
                     match &problem {
@@ -183,7 +250,7 @@ impl Leader {
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
         self.is_owner_checked.send_replace(false);
         self.skews.send_modify(|it| it.last = None);
-        let mut interval = self.service.node.config().backup.interval;
+        let mut interval = self.archiver.node.config().backup.interval;
         // A link shortens the pause between uploads, but not that between checks of the archive.
         let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
         if self.local_status().await.is_ok_and(|status| status.state.config.link.is_some()) {
@@ -193,7 +260,9 @@ impl Leader {
         let (mut snapshots, mut has_new_snapshot) = (JoinSet::new(), false);
         let (mut ticks, mut skews) = (tokio::time::interval(interval), self.skews.subscribe());
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut demand, mut began) = (self.uploads().begin(), Duration::ZERO);
         loop {
+            uploader.is_awaited = false;
             tokio::select! {
                 biased;
                 Some(ended) = snapshots.join_next() => {
@@ -205,10 +274,18 @@ impl Leader {
                 },
                 Ok(()) = signals.changed() => {}
                 Ok(()) = skews.changed() => {}
+                Ok(()) = demand.changed() => {
+                    if self.uploads().is_demand_met() {
+                        continue;
+                    }
+                    tokio::time::sleep((began + AWAITED_INTERVAL).saturating_sub(self.monotonic())).await;
+                    uploader.is_awaited = true;
+                }
             }
+            began = self.monotonic();
             let answered = self.answered.borrow().clone();
-            let contact = self.service.stores.new_contacts(&answered);
-            let (snapshot, mut contacts) = join(Box::pin(uploader.round()), contact).await;
+            let contact = self.archiver.frontiers.new_contacts(&answered);
+            let (snapshot, mut contacts) = join(Box::pin(self.round(&mut uploader)), contact).await;
             contacts.retain(|it| !self.answered.borrow().contains(it));
             // The store may lack a frontier that covers both that node's uploads and this one's.
             if !contacts.is_empty() {
@@ -221,14 +298,14 @@ impl Leader {
                 snapshots.spawn(self.clone().snapshot(archive, index));
             }
             let is_frozen = signals.borrow().is_frozen;
-            if is_frozen && let Err(why) = self.service.stores.settle_fork(&self.hub, self.partition).await {
+            if is_frozen && let Err(why) = self.archiver.forks.settle_fork(&self.hub, self.partition).await {
                 tracing::debug!(hub = self.hub.name(), %why, "a fork is not settled yet");
             }
         }
     }
 
     async fn snapshot(self, archive: Archive, index: u64) -> Result<Snapshot, OperationError> {
-        let (_permit, partition) = (self.service.snapshots.acquire().await, self.partition);
+        let (_permit, partition) = (self.archiver.snapshots.acquire().await, self.partition);
         loop {
             if let Some(rows) = self
                 .hub
@@ -237,7 +314,7 @@ impl Leader {
                 .map_err(Error::from)?
             {
                 return Ok(off_runtime(async move || {
-                    writer::snapshot(&archive, partition.0, rows, writer::PAGE_BYTES).await
+                    writer::snapshot(&archive, partition.0, rows, archive::objects::PAGE_BYTES).await
                 })
                 .await?);
             }
@@ -293,16 +370,16 @@ pub(super) fn problem(
 
 impl Host for Leader {
     fn now(&self) -> Timestamp {
-        self.service.node().now()
+        self.archiver.node.time().now()
     }
 
     fn monotonic(&self) -> Duration {
-        self.service.node.platform().clock.monotonic()
+        self.archiver.node.platform().clock.monotonic()
     }
 
     fn archive(&self, config: &BackupConfig) -> Result<Archive, OperationError> {
-        self.service.node.faults.check_archive(Some(self.hub.id().0))?;
-        let (bucket, id) = (self.service.stores.bucket(&config.url)?, config.archive.clone());
+        self.archiver.node.faults.check_archive(Some(self.hub.id().0))?;
+        let (bucket, id) = (self.archiver.stores.bucket(&config.url)?, config.archive.clone());
         Ok(Archive::new(bucket, id, self.hub.lineage().0, self.hub.partitions()))
     }
 
@@ -319,7 +396,7 @@ impl Host for Leader {
     }
 
     async fn freeze_if_stale(&self, url: &str) -> Result<(), OperationError> {
-        self.service.stores.freeze_if_stale(self.hub.id(), url).await
+        self.archiver.forks.freeze_if_stale(self.hub.id(), url).await
     }
 
     async fn record_caveats(&self, archive: &Archive) -> Result<(), OperationError> {
@@ -329,18 +406,28 @@ impl Host for Leader {
     }
 
     fn hub_created(&self) -> Option<Timestamp> {
-        let layout = self.service.node.catalog().last_accepted_layout();
+        let layout = self.archiver.node.catalog().last_accepted_layout();
         layout.hubs.iter().find(|it| it.id == self.hub.id()).map(|it| it.created)
     }
 
     async fn exchange_marks(&self, archive: &Archive, mark: &Mark) -> Frontier {
-        let (frontier, answered) = self.service.stores.exchange_marks(archive, self.partition.0, mark).await;
+        let (frontier, answered) =
+            self.archiver.frontiers.exchange_marks(archive, self.partition.0, mark).await;
         self.answered.send_replace(answered);
+        if self.uploads().is_in_use() {
+            let (archive, mark) = (archive.id.clone(), mark.clone());
+            self.exchanged.send_replace(Some(Stored {
+                archive,
+                upto: mark.upto,
+                mark,
+                frontier: frontier.clone(),
+            }));
+        }
         frontier
     }
 
     fn count(&self, bytes: u64, gaps: u64) {
-        self.service.node.metrics().backups.count(self.hub.name(), bytes, gaps);
+        self.archiver.node.metrics().backups.count(self.hub.name(), bytes, gaps);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Runs blocking work outside the async runtime, and passes its panics on to the supervised task that waits for it.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use platform::real::Allocator;
 use runtime::tasks::propagate_panic;
 use tokio::sync::oneshot;
@@ -26,6 +28,24 @@ pub(crate) async fn off_runtime<T: Send + 'static>(work: impl AsyncFnOnce() -> T
         // The runtime is shutting down, and is about to drop the caller too.
         None => std::future::pending().await,
     }
+}
+
+/// Runs `work` on a thread that ends with it. `None` if the runtime is shutting down.
+///
+/// For work that comes in bursts. The runtime would keep a thread for each job of the largest burst, and each of those
+/// keeps a stack and a heap. Its threads are used only if the OS refuses another.
+pub(super) async fn on_temporary_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (done, outcome) = oneshot::channel();
+    let job = Box::new(move || drop(done.send(catch_unwind(AssertUnwindSafe(work)))));
+    // Handed over afterwards, because a failed spawn drops its closure.
+    let (hand_over, handed) = oneshot::channel::<Box<dyn FnOnce() + Send>>();
+    match std::thread::Builder::new().spawn(move || handed.blocking_recv().map(|job| job())) {
+        Ok(_detached) => drop(hand_over.send(job)),
+        Err(_refused) => drop(tokio::task::spawn_blocking(job)),
+    }
+    Some(outcome.await.ok()?.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use archive::Archive;
 use archive::skews::Skew;
 use engine::id::PartitionId;
-use engine::partition::command::Moment;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{ArchiveProgress, ClockSkew, Operation};
+use engine::time::StoredTimestamp;
 use node::{Hub, Node};
 use partition::maintenance::MaintenanceStatus;
 use partition::messages::Unavailable;
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 /// What this node has seen as a partition's leader.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct ObservedSkews {
     /// Under the current backup configuration.
     pub(super) last: Option<Skew>,
     /// Not in the store yet.
@@ -25,15 +25,15 @@ pub(super) struct ClockWatch<'a> {
     pub(super) node: &'a Node,
     pub(super) hub: &'a Hub,
     pub(super) partition: PartitionId,
-    pub(super) seen: &'a watch::Sender<Seen>,
+    pub(super) seen: &'a watch::Sender<ObservedSkews>,
 }
 
 impl ClockWatch<'_> {
     /// Notes a difference between log time and the clock, unless it is what remains of the last one.
     async fn check(&self, local: &MaintenanceStatus) -> Result<(), Unavailable> {
-        let before = self.node.time_of_day();
-        let new = |log: Moment| {
-            let skew = Skew::between(before, log.into(), self.node.time_of_day());
+        let before = self.node.time().time_of_day();
+        let new = |log: StoredTimestamp| {
+            let skew = Skew::between(before, log.into(), self.node.time().time_of_day());
             skew.filter(|it| self.seen.borrow().last.is_none_or(|last| !last.explains(*it)))
         };
         if new(local.now).is_some() {
@@ -48,9 +48,7 @@ impl ClockWatch<'_> {
 
     /// A later call repeats a compare-and-swap that fails.
     async fn propose(&self, progress: &ArchiveProgress, skews: Vec<ClockSkew>) -> Result<(), Unavailable> {
-        let is_allowed =
-            skews.is_empty() || self.node.gateway().agreed().cluster_version() >= ClockSkew::SINCE;
-        if skews != progress.skews && is_allowed {
+        if skews != progress.skews {
             let seconds = skews.last().map(|it| Skew::from(*it).size().as_secs());
             let operation = Operation::Progress(ArchiveProgress { skews, ..progress.clone() });
             let reply = self.hub.submit_to_partition(self.partition, operation.into()).await?;

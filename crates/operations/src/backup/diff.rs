@@ -7,8 +7,9 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use api::{BackupDiff, Difference, Differences};
+use archive::Meter;
 use archive::show_time;
-use archive::stage::{Meter, Sources, StagedTable, stage_hub};
+use archive::stage::{Sources, StagedTable, stage_hub};
 use engine::id::{EntityId, InstanceId, PartitionId};
 use engine::partition::collections::{self, Collection, ItemScan, Kind, Read, Selection};
 use engine::partition::view::{
@@ -17,11 +18,12 @@ use engine::partition::view::{
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt, future, stream};
-use node::Hub;
+use node::{Hub, Node};
 use partition::query;
 use procedures::OperationError;
 
-use super::{BackupService, Scratch, Selector, report};
+use super::sources::RestorePoints;
+use super::{ObjectStores, Scratch, Selector, report};
 
 /// Items of each kind that a report names, unless the caller asks for another number.
 pub const SAMPLES: usize = 20;
@@ -38,7 +40,7 @@ pub enum DiffTarget {
 }
 
 /// The state on the `after` side.
-pub(super) enum Other {
+pub(super) enum AfterSide {
     Live(Arc<Hub>),
     /// One table file per partition.
     Staged(Vec<Scratch>),
@@ -189,7 +191,7 @@ impl Table<'_> {
 
 /// The differences found so far.
 pub(super) struct Comparison {
-    other: Other,
+    other: AfterSide,
     samples: usize,
     pub(super) instances: Differences,
     pub(super) entities: Differences,
@@ -197,7 +199,7 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub(super) fn new(other: Other, samples: usize) -> Self {
+    pub(super) fn new(other: AfterSide, samples: usize) -> Self {
         Self {
             other,
             samples,
@@ -221,15 +223,15 @@ impl Comparison {
         count: u32,
     ) -> Result<(), OperationError> {
         let others = match &self.other {
-            Other::Live(hub) => hub.partition_ids().count(),
-            Other::Staged(files) => files.len(),
+            AfterSide::Live(hub) => hub.partition_ids().count(),
+            AfterSide::Staged(files) => files.len(),
         };
         let (others, mut before) = (u32::try_from(others).unwrap_or(u32::MAX), Table::Staged(table));
         for other in (0..others).map(PartitionId).filter(|other| others != count || *other == partition) {
             let mut opened;
             let mut after = match &self.other {
-                Other::Live(hub) => Table::Live(hub, other),
-                Other::Staged(files) => {
+                AfterSide::Live(hub) => Table::Live(hub, other),
+                AfterSide::Staged(files) => {
                     let file = &files[other.0 as usize];
                     opened = StagedTable::open(&file.disk, &file.path)?;
                     Table::Staged(&mut opened)
@@ -340,7 +342,15 @@ fn record(found: &mut Differences, before: Option<&Item>, after: Option<&Item>, 
     }
 }
 
-impl BackupService {
+/// Compares backups with live hubs and with each other.
+#[derive(Debug, Clone)]
+pub struct Differ {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) points: RestorePoints,
+}
+
+impl Differ {
     /// Counts the differences and names up to `samples` instances and entities.
     ///
     /// The selected cut is staged one partition at a time. A second cut needs disk space for its whole hub.
@@ -352,13 +362,18 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'a, Result<BackupDiff, OperationError>> {
         Box::pin(async move {
-            let (point, scratch) = (Box::pin(self.restore_point(selector)).await?, self.scratch());
+            let (point, scratch) =
+                (Box::pin(self.points.restore_point(selector)).await?, Scratch::new(&self.node));
             let (other, against_hub, second) = match against {
-                DiffTarget::Live(name) => (Other::Live(self.node.current_hub(&name).await?.1), name, None),
+                DiffTarget::Live(name) => {
+                    (AfterSide::Live(self.node.hubs().current(&name).await?.1), name, None)
+                }
                 DiffTarget::Cut(selector) => {
-                    let second = Box::pin(self.restore_point(&selector)).await?;
+                    let second = Box::pin(self.points.restore_point(&selector)).await?;
                     (
-                        Other::Staged(second.cut.points.iter().map(|_| self.scratch()).collect()),
+                        AfterSide::Staged(
+                            second.cut.points.iter().map(|_| Scratch::new(&self.node)).collect(),
+                        ),
                         selector.hub,
                         Some(second),
                     )
@@ -367,19 +382,21 @@ impl BackupService {
             let archive = point.archive.clone();
             let work = async move || {
                 let mut sources = Sources::open(&point.archive, &point.cut.points, &meter).await?;
-                if let (Some(second), Other::Staged(files)) = (&second, &other) {
+                if let (Some(second), AfterSide::Staged(files)) = (&second, &other) {
                     let paths = Vec::from_iter(files.iter().map(|file| file.path.clone()));
+                    let erasures = second.erasures().await?;
                     stage_hub(
                         (&second.archive, &second.cut.points),
                         (&scratch.disk, &paths),
                         &meter,
-                        async |_, _| Ok(()),
+                        async |_, table| table.erase(&erasures),
                     )
                     .await?;
                 }
-                let mut comparison = Comparison::new(other, samples);
+                let (mut comparison, erasures) = (Comparison::new(other, samples), point.erasures().await?);
                 while let Some((partition, source)) = sources.next_source().await {
                     let mut table = source.stage(&scratch.disk, &scratch.path).await?;
+                    table.erase(&erasures)?;
                     comparison.add(&mut table, partition, point.archive.partitions).await?;
                 }
                 let collections = comparison.collections();

@@ -40,7 +40,7 @@ impl FeedReporter {
             }
             Some((_, cause)) => (Lifecycle::BackupLagging, cause),
         };
-        if self.confirmed == Some(what) || !node.config().events.keeps(hub.name()) {
+        if self.confirmed == Some(what) || !hub.has_feed(node.config()) {
             return;
         }
         let report = Command::ReportBackup(ReportBackup { reporter: self.id, what: what.into(), cause });

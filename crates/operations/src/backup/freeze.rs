@@ -1,24 +1,28 @@
 //! `hub freeze` and `hub thaw`. Both are safe to repeat if they reached only some partitions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::link::frozen_by;
-use engine::catalog::backup::RestoreJob;
+use engine::catalog::backup::{Backups, RestoreJob, Transfer, TransferStage};
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::{
-    FROZEN_DELETING, FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, FROZEN_TAKING_OVER, Operation,
+    FROZEN_DELETING, FROZEN_IMPORTED, FROZEN_INCOMING, FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED,
+    FROZEN_TAKING_OVER, Operation,
 };
 use futures_util::future::BoxFuture;
+use node::Node;
 use node::catalog::access::audit_event;
 use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
 use super::activation::{DescriptorUpload, Voters, count_under_replicated};
-use super::history::{Blocker, Takeover, fork_error, needs_takeover};
-use super::manage::{self, HubBackup};
-use super::{BackupService, require_cluster_version};
+use super::history::{Blocker, Registers, Takeover, Takeovers, fork_error, needs_takeover};
+use super::link::LinkRecords;
+use super::publish::Publisher;
+use super::status::{HubBackup, status};
 
 /// Writes never wait for the store, so neither does a thaw that takes nothing over.
 const HISTORY_WAIT: Duration = Duration::from_secs(3);
@@ -36,26 +40,44 @@ pub struct Thaw {
     pub takeover: Option<Takeover>,
 }
 
-impl BackupService {
+/// Freezes and thaws hubs.
+#[derive(Debug, Clone)]
+pub struct Freezer {
+    pub(super) node: Arc<Node>,
+    pub(super) registers: Registers,
+    pub(super) publisher: Publisher,
+    pub(super) takeovers: Takeovers,
+    pub(super) links: LinkRecords,
+}
+
+impl Freezer {
     /// Stops all writes and work of a hub until it is thawed.
     pub fn freeze<'a>(&'a self, name: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            require_cluster_version(&self.node).await?;
-            let (_, hub) = self.node.current_hub(name).await?;
+            let (_, hub) = self.node.hubs().current(name).await?;
             self.node.catalog().record_audit_event(by, audit_event(AdminOp::FreezeHub, name, "")).await?;
-            Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
+            hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?;
+            // A resize that has paused the hub has already read its freezes.
+            let jobs = self.node.catalog().backups().await?.transfers;
+            let has_paused = |it: &&Transfer| it.paused.is_some() && it.stage() != TransferStage::Failed;
+            if jobs.iter().filter(has_paused).any(|it| it.replaces == hub.id().0 && it.name == name) {
+                return Err(OperationError::RestoreRefused(format!(
+                    "task hub {name:?} is being resized; repeat the command"
+                )));
+            }
+            Ok(())
         })
     }
 
     /// Records an undeletion in the hub's register, which thaws it. Returns a warning if the hub stays frozen.
     pub fn resume<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<(&'static Code, String)>> {
         Box::pin(async move {
-            drop(tokio::time::timeout(HISTORY_WAIT, self.stores.check_register(name)).await);
-            let (view, hub) = self.node.current_hub(name).await.ok()?;
+            drop(tokio::time::timeout(HISTORY_WAIT, self.registers.check_register(name)).await);
+            let (view, hub) = self.node.hubs().current(name).await.ok()?;
             let statuses = hub.maintenance_of_all().await.ok()?;
             let has = |reason: &str| statuses.iter().flat_map(|it| &it.state.freezes).any(|it| it == reason);
             if has(FROZEN_SUPERSEDED) {
-                let why = format!("the hub is frozen: {}", self.stores.locate_owner(&view).await);
+                let why = format!("the hub is frozen: {}", self.registers.locate_owner(&view).await);
                 return Some((&codes::HUB_SUPERSEDED, why));
             }
             let why = format!(
@@ -70,10 +92,9 @@ impl BackupService {
     /// Checks whether a hub can be thawed. It changes nothing that the regular check of the register would not.
     pub fn plan_thaw<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Thaw, OperationError>> {
         Box::pin(async move {
-            require_cluster_version(&self.node).await?;
             let recoveries = self.node.catalog().recoveries().await?;
-            drop(tokio::time::timeout(HISTORY_WAIT, self.stores.check_register(name)).await);
-            let (view, hub) = self.node.current_hub(name).await?;
+            drop(tokio::time::timeout(HISTORY_WAIT, self.registers.check_register(name)).await);
+            let (view, hub) = self.node.hubs().current(name).await?;
             let statuses = hub.maintenance_of_all().await?;
             let mut contested = statuses.iter().filter(|it| it.state.is_contested());
             if let Some(error) = contested.find_map(|it| fork_error(name, &it.state)) {
@@ -81,7 +102,18 @@ impl BackupService {
             }
             let reasons: BTreeSet<String> = statuses.into_iter().flat_map(|it| it.state.freezes).collect();
             // After the freezes, so that none is newer than this list. `thaw` notices a replacement that has ended.
-            let jobs = self.node.catalog().backups().await?.restores;
+            let Backups { restores: jobs, transfers, .. } = self.node.catalog().backups().await?;
+            let is_moving = |it: &Transfer| {
+                it.is_running() && (it.id == view.id.0 || reasons.contains(&it.freeze_reason()))
+            };
+            if view.final_name() != view.name || transfers.iter().any(is_moving) {
+                return Err(OperationError::Coded(
+                    &codes::TRANSFER_REFUSED,
+                    format!(
+                        "task hub {name:?} is frozen by an import or a resize; wait for that, or repeat it if it was interrupted"
+                    ),
+                ));
+            }
             if view.backup.link.is_some() && reasons.iter().any(|reason| frozen_by(reason).is_some()) {
                 return Err(OperationError::RestoreRefused(format!(
                     "task hub {name:?} is frozen by a switchover or failover; see `outlast link status {name}`"
@@ -92,21 +124,21 @@ impl BackupService {
                 .filter(|reason| frozen_by(reason).is_none())
                 .find(|reason| !may_clear(reason, &jobs) && !RecoveryJob::has_released(&recoveries, reason))
             {
-                let next = RecoveryJob::frozen_by(reason)
+                let next = engine::recovery::frozen_by(reason)
                     .map(|id| format!("`outlast recovery show {id}` gives the next step"));
                 return Err(OperationError::RestoreRefused(format!(
                     "task hub {name:?} is frozen by {reason}, which is still running; {}",
                     next.as_deref().unwrap_or("wait for it or cancel it")
                 )));
             }
-            Box::pin(self.check_not_stepping_down(&view)).await?;
+            Box::pin(self.links.check_not_stepping_down(&view)).await?;
             let is_restored = reasons.contains(FROZEN_RESTORED);
             let under_replicated = if is_restored {
                 count_under_replicated(&self.node, &view, Voters::Minimum).await?
             } else {
                 0
             };
-            let takeover = Box::pin(self.plan_thaw_takeover(&view, &reasons)).await?;
+            let takeover = Box::pin(self.takeovers.plan_thaw_takeover(&view, &reasons)).await?;
             Ok(Thaw { view, reasons, under_replicated, takeover })
         })
     }
@@ -122,7 +154,7 @@ impl BackupService {
     ) -> BoxFuture<'a, Result<Option<Blocker>, OperationError>> {
         Box::pin(async move {
             let name = &plan.view.name;
-            let (view, hub) = self.node.current_hub(name).await?;
+            let (view, hub) = self.node.hubs().current(name).await?;
             if view.id != plan.view.id {
                 return Err(OperationError::RestoreRefused(format!(
                     "task hub {name:?} was replaced meanwhile; repeat the command"
@@ -137,14 +169,15 @@ impl BackupService {
             // A freeze by the register that is newer than the plan stays.
             let mut reasons = plan.reasons.clone();
             if let Some(takeover) = &plan.takeover {
-                let blocker = Box::pin(self.take_over((name, &hub), (takeover, &reasons), force)).await?;
+                let blocker =
+                    Box::pin(self.takeovers.take_over((name, &hub), (takeover, &reasons), force)).await?;
                 if blocker.is_some() {
                     return Ok(blocker);
                 }
                 reasons.retain(|it| !needs_takeover(it));
                 reasons.insert(FROZEN_TAKING_OVER.to_owned());
             } else if view.backup.is_enabled() && reasons.contains(FROZEN_RESTORED) {
-                Box::pin(self.stores.start_backup(&view, &hub, DescriptorUpload::Attempted)).await?;
+                Box::pin(self.publisher.start_backup(&view, &hub, DescriptorUpload::Attempted)).await?;
             }
             for reason in reasons {
                 hub.maintain_all(&Operation::Thaw(reason)).await?;
@@ -160,13 +193,13 @@ impl BackupService {
             if job.stage() != RecoveryStage::Done {
                 return None;
             }
-            let HubBackup { view, freezes, .. } = manage::status(&self.node, name).await.ok()?;
+            let HubBackup { view, freezes, .. } = status(&self.node, name).await.ok()?;
             let next = if view.id.0 != job.hub {
                 return None;
             } else if freezes.iter().any(|it| needs_takeover(it)) {
                 format!(
                     "{}. If that owner is gone, run `outlast hub thaw {name}`",
-                    self.stores.locate_owner(&view).await
+                    self.registers.locate_owner(&view).await
                 )
             } else if freezes.contains(FROZEN_MANUALLY) || freezes.contains(FROZEN_RESTORED) {
                 format!("run `outlast hub thaw {name}`")
@@ -181,7 +214,9 @@ impl BackupService {
 /// The freeze of a restore may be cleared unless that restore is running. A recovered catalog may not know it at all.
 fn may_clear(reason: &str, jobs: &[RestoreJob]) -> bool {
     let has_ended = |id| !jobs.iter().any(|job| job.id == id && job.is_running());
-    [FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_DELETING, FROZEN_TAKING_OVER].contains(&reason)
+    [FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_IMPORTED, FROZEN_INCOMING, FROZEN_DELETING, FROZEN_TAKING_OVER]
+        .contains(&reason)
+        || Transfer::frozen_by(reason).is_some()
         || needs_takeover(reason)
         || RestoreJob::frozen_by(reason).is_some_and(has_ended)
 }

@@ -1,27 +1,28 @@
 //! Exchanges the [marks](archive::frontier) of uploads between the nodes of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::frontier::{Frontier, Mark};
+use archive::objects::{Frontier, Mark};
 use archive::{Archive, frame};
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::id::NodeId;
+use engine::time::Timestamp;
 use futures_util::future::{join, join_all};
 use node::Node;
-use node::catalog::catalog_cache::replace;
+use node::system::files::replace;
 use peers::node_calls::{NodeCall, Service};
 use prost::Message;
 use tokio::sync::Notify;
-
-use super::ObjectStores;
 
 const CALL: NodeCall<Exchange, Frontier> = NodeCall::protobuf(Service::ArchiveFrontier);
 /// How long a hung node delays an upload. One node that answers all leaders is enough.
 const NODE_WAIT: Duration = Duration::from_secs(1);
 /// An archive that is in use gets a head every minute.
 const UNUSED_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// The same for an archive that the cached catalog does not list. It covers a late cache, and an archive's last uploads.
+const UNLISTED_MAX: Duration = Duration::from_secs(10 * 60);
 /// In the data directory.
 const FILE: &str = "cluster/backup-marks";
 const SAVE_PAUSE: Duration = Duration::from_millis(250);
@@ -38,14 +39,17 @@ struct Exchange {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Saved {
+struct SavedFrontiers {
     #[prost(btree_map = "string, message", tag = "1")]
     frontiers: BTreeMap<String, Frontier>,
 }
 
 /// A node's frontiers, by archive id.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Frontiers {
+    node: Arc<Node>,
+    /// When this process started.
+    started: Timestamp,
     /// With the monotonic time of the last use.
     live: Mutex<BTreeMap<String, (Frontier, Duration)>>,
     /// Those of the previous process.
@@ -57,28 +61,37 @@ pub(super) struct Frontiers {
 
 impl Frontiers {
     /// A missing or damaged file counts as empty, which confirms nothing.
-    pub(super) fn load(node: &Node) -> Self {
-        let read = || -> Option<Saved> {
+    pub(super) fn load(node: &Arc<Node>) -> Self {
+        let read = || -> Option<SavedFrontiers> {
             let path = node.config().node.data_dir.join(FILE);
             let bytes = node.platform().disk.open(&path, platform::Mode::Read).ok()?.read_all().ok()?;
             frame::open(FILE, &bytes).ok()
         };
-        Self { saved: read().unwrap_or_default().frontiers, ..Self::default() }
+        Self {
+            node: Arc::clone(node),
+            started: node.time().time_of_day(),
+            live: Mutex::default(),
+            saved: read().unwrap_or_default().frontiers,
+            changed: Notify::new(),
+            saving: Arc::default(),
+        }
     }
-}
 
-impl ObjectStores {
     fn update_frontier(&self, archive: &str, partitions: u32, update: &dyn Fn(&mut Frontier)) -> Frontier {
         let now = self.node.platform().clock.monotonic();
-        let mut all = self.frontiers.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.live.lock().unwrap_or_else(PoisonError::into_inner);
         if !all.contains_key(archive) {
-            all.retain(|_, (_, used)| now < *used + UNUSED_MAX);
+            let layout = self.node.catalog().cached();
+            let listed = BTreeSet::from_iter(layout.hubs.iter().map(|it| &it.backup.archive));
+            all.retain(|id, (_, used)| {
+                now < *used + if listed.contains(id) { UNUSED_MAX } else { UNLISTED_MAX }
+            });
         }
         let (frontier, used) =
             all.entry(archive.to_owned()).or_insert_with(|| (Frontier::new(partitions, self.started), now));
         *used = now;
         update(frontier);
-        self.frontiers.changed.notify_one();
+        self.changed.notify_one();
         frontier.clone()
     }
 
@@ -89,7 +102,7 @@ impl ObjectStores {
 
     /// The replies of the connected nodes, except `skipped`.
     async fn send_marks(&self, request: &Exchange, skipped: &[NodeId]) -> BTreeMap<NodeId, Frontier> {
-        let (gateway, mut peers) = (self.node.gateway(), self.node.connected_peers());
+        let (gateway, mut peers) = (self.node.gateway(), Vec::from_iter(self.node.detector().connected()));
         peers.retain(|it| !skipped.contains(it));
         let calls: Vec<_> = peers.iter().map(|it| CALL.call(gateway, *it, request, NODE_WAIT)).collect();
         let replies = join_all(calls).await;
@@ -114,6 +127,19 @@ impl ObjectStores {
         (frontier, replies.into_keys().collect())
     }
 
+    /// Adds frontiers of this copy to those of all connected nodes. Returns the nodes that have them now.
+    pub(super) async fn share_marks(
+        &self,
+        archive: &str,
+        partitions: u32,
+        frontiers: &[Frontier],
+    ) -> Vec<NodeId> {
+        let frontier =
+            self.update_frontier(archive, partitions, &|own| frontiers.iter().for_each(|it| own.absorb(it)));
+        let request = Exchange { archive: archive.to_owned(), frontier, saves: false };
+        self.send_marks(&request, &[]).await.into_keys().chain([self.node.gateway().me()]).collect()
+    }
+
     /// The nodes that have missed an exchange, and answer now.
     pub(super) async fn new_contacts(&self, answered: &[NodeId]) -> Vec<NodeId> {
         self.send_marks(&Exchange::default(), answered).await.into_keys().collect()
@@ -121,7 +147,7 @@ impl ObjectStores {
 
     /// Takes the mark of a partition that has no leader from the previous process.
     pub(super) fn recall_mark(&self, archive: &Archive, partition: usize) {
-        let Some(saved) = self.frontiers.saved.get(&archive.id) else { return };
+        let Some(saved) = self.saved.get(&archive.id) else { return };
         let mut recalled = Frontier::new(archive.partitions, saved.origin.into());
         recalled.marks[partition] = saved.marks.get(partition).cloned().unwrap_or_default();
         self.update_frontier(&archive.id, archive.partitions, &|it| it.absorb(&recalled));
@@ -132,15 +158,15 @@ impl ObjectStores {
         if layout.nodes.len() < 2 {
             return;
         }
-        let saving = Arc::clone(&self.frontiers.saving).lock_owned().await;
-        let mut frontiers = self.frontiers.saved.clone();
-        for (archive, (live, _)) in &*self.frontiers.live.lock().unwrap_or_else(PoisonError::into_inner) {
+        let saving = Arc::clone(&self.saving).lock_owned().await;
+        let mut frontiers = self.saved.clone();
+        for (archive, (live, _)) in &*self.live.lock().unwrap_or_else(PoisonError::into_inner) {
             let frontier = frontiers.entry(archive.clone()).or_insert_with(|| live.clone());
             frontier.absorb(live);
             frontier.origin = live.origin;
         }
         frontiers.retain(|archive, _| layout.hubs.iter().any(|it| it.backup.archive == *archive));
-        let bytes = frame::seal(FILE, BACKUP_SINCE, &Saved { frontiers }.encode_to_vec());
+        let bytes = frame::seal(FILE, BACKUP_SINCE, &SavedFrontiers { frontiers }.encode_to_vec());
         let (disk, path) =
             (Arc::clone(&self.node.platform().disk), self.node.config().node.data_dir.join(FILE));
         let write = move || {
@@ -155,7 +181,7 @@ impl ObjectStores {
     /// Saves the marks after each change. No upload waits for that. Never returns.
     pub(super) async fn save_marks(&self) {
         loop {
-            self.frontiers.changed.notified().await;
+            self.changed.notified().await;
             self.write_marks().await;
             tokio::time::sleep(SAVE_PAUSE).await;
         }

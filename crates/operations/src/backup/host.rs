@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::erasure::Erasures;
 use archive::{Archive, Bucket};
 use engine::catalog::{Command, HubView, Reply};
 use engine::id::{Lineage, NodeId};
@@ -12,22 +13,20 @@ use node::Node;
 use partition::messages::Unavailable;
 use procedures::{Host, OperationError, Work};
 
+use super::erasure::record_of;
 use super::object_stores::read_pinned;
+use super::publish::Publisher;
 use super::restore::{Pause, PausingStore};
 use super::{ObjectStores, off_runtime};
 
 /// The production [`Host`]. `restore::replaced` and `recovery::host` implement its two extensions.
-pub(crate) struct JobHost {
+#[derive(Debug, Clone)]
+pub struct JobHost {
     pub(crate) node: Arc<Node>,
     pub(crate) stores: Arc<ObjectStores>,
+    pub(crate) publisher: Publisher,
     /// Set for a restore, which waits for its store instead of failing.
     pub(super) pause: Option<Arc<Pause>>,
-}
-
-impl JobHost {
-    pub(crate) fn new(stores: &Arc<ObjectStores>) -> Self {
-        Self { node: Arc::clone(stores.node()), stores: Arc::clone(stores), pause: None }
-    }
 }
 
 impl Host for JobHost {
@@ -51,7 +50,7 @@ impl Host for JobHost {
     }
 
     fn staged_path(&self, (hub, partition): Group, lineage: Lineage) -> PathBuf {
-        self.node.staged_path(hub, partition, lineage)
+        self.node.storage().staged_path(hub, partition, lineage)
     }
 
     async fn write_staged<T: Send + 'static>(
@@ -72,6 +71,16 @@ impl Host for JobHost {
             Some(archive) => self.stores.staging(&archive, work).await,
             None => off_runtime(work).await,
         }
+    }
+
+    async fn erasures(&self, hub: &str, store: Option<&Bucket>) -> Result<Erasures, OperationError> {
+        let jobs = self.node.catalog().backups().await?.erasures;
+        let running = jobs.iter().filter(|it| it.is_running() && it.ids.hub == hub);
+        let mut records = Vec::from_iter(running.map(|it| record_of(it, self.node.time().time_of_day())));
+        if let Some(store) = store {
+            records.extend(Erasures::load(store, hub).await?.0);
+        }
+        Ok(Erasures(records))
     }
 
     async fn sleep(&self, duration: Duration) {

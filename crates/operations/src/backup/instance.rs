@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::Meter;
 use archive::show_time;
-use archive::stage::{Meter, Source, StagedTable};
+use archive::stage::{Source, StagedTable};
 use bytes::Bytes;
 use engine::catalog::AdminOp;
 use engine::id::{EntityId, InstanceId};
@@ -25,8 +26,11 @@ use partition::payloads::{PayloadThresholds, part_of};
 use procedures::OperationError;
 use prost::Message as _;
 
-use super::purge_survey::{Ids, Selection, Survey};
-use super::{BackupService, RestorePoint, Selector, require_cluster_version};
+use super::purge_survey::parent_of;
+use super::purge_survey::{Ids, PurgeSurvey, Selection};
+use super::replay::HubLog;
+use super::sources::RestorePoints;
+use super::{ObjectStores, RestorePoint, Scratch, Selector};
 
 /// How long copied values wait for the import.
 const VALUES_TTL: Duration = Duration::from_secs(15 * 60);
@@ -90,6 +94,26 @@ impl InstanceRequest {
         if is_taken { Err(self.conflict(Refusal::InstanceExists)) } else { Ok(()) }
     }
 
+    async fn check_not_erased(
+        &self,
+        hub: &Hub,
+        table: &mut StagedTable,
+        point: &RestorePoint,
+    ) -> Result<(), OperationError> {
+        let (erasures, at) = (point.erasures().await?, table.view(view::meta)?.at);
+        // An erasure reaches descendants that were purged before it, without naming them.
+        let parent = parent_of(table, &self.id)?.filter(|_| erasures.any_after(at));
+        if parent.iter().chain([&self.id]).any(|id| erasures.covers(id.as_str(), at)) {
+            return Err(self.refused("it was erased"));
+        }
+        if let Some(parent) = parent
+            && hub.instance(&parent, false).await?.is_none()
+        {
+            return Err(self.refused("it may have been erased with an ancestor; restore its parent first"));
+        }
+        Ok(())
+    }
+
     async fn import(
         &self,
         node: &Node,
@@ -98,6 +122,7 @@ impl InstanceRequest {
         point: &RestorePoint,
     ) -> Result<api::InstanceRestore, OperationError> {
         let (id, at) = (self.id.as_str(), show_time(point.cut.at));
+        Box::pin(self.check_not_erased(hub, table, point)).await?;
         let mut exported =
             table.view(|rows| import::export(rows, id))?.map_err(|why| self.not_exportable(why, &at))?;
         if let Exported::Instance(instance) = &mut exported {
@@ -110,7 +135,7 @@ impl InstanceRequest {
                 )));
             }
             // Otherwise retention could purge it again at once.
-            instance.ended_at.take_if(|_| node.config().hubs.retention.of(hub.name()).is_some());
+            instance.ended_at.take_if(|_| hub.retention(node.config()).is_some());
         }
         let summary = summarize(&exported);
         let command = ImportInstance {
@@ -201,7 +226,15 @@ fn summarize(exported: &Exported) -> api::InstanceRestore {
     }
 }
 
-impl BackupService {
+/// Imports instances and entities from a backup into a running hub.
+#[derive(Debug, Clone)]
+pub struct InstanceRestorer {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) points: RestorePoints,
+}
+
+impl InstanceRestorer {
     /// Restores an instance or entity, or for a dry run only checks and describes that.
     pub fn restore_instance(
         &self,
@@ -209,14 +242,14 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<api::InstanceRestore, OperationError>> {
         Box::pin(async move {
-            require_cluster_version(&self.node).await?;
-            let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
+            let (_, hub) = self.node.hubs().current(&request.selector.hub).await?;
             request.check_id_is_free(&hub).await?;
             let point = match request.options.source.at {
-                Some(_) => self.restore_point(&request.selector).await?,
+                Some(_) => self.points.restore_point(&request.selector).await?,
                 None => Box::pin(self.point_before_purge(&hub, &request, &meter)).await?,
             };
-            let (archive, scratch, node) = (point.archive.clone(), self.scratch(), Arc::clone(&self.node));
+            let (archive, scratch, node) =
+                (point.archive.clone(), Scratch::new(&self.node), Arc::clone(&self.node));
             let work = async move || {
                 let partition = request.id.partition(point.archive.partitions).0;
                 let source =
@@ -242,7 +275,10 @@ impl BackupService {
             );
         };
         let at = Timestamp::from(purge.at).minus(Duration::from_nanos(1));
-        let mut point = match self.restore_point(&Selector { at: Some(at), ..request.selector.clone() }).await
+        let mut point = match self
+            .points
+            .restore_point(&Selector { at: Some(at), ..request.selector.clone() })
+            .await
         {
             // A bulk undo reads the log, which also covers the times between two locations.
             Err(OperationError::Archive(archive::Error::NoRestorePoint(why))) => {
@@ -276,10 +312,13 @@ impl BackupService {
         meter: &Arc<Meter>,
     ) -> Result<(), OperationError> {
         let just_before = |at: Timestamp| at.minus(Duration::from_nanos(1));
-        let log = Box::pin(self.hub_log(&request.selector.hub, (None, None), meter)).await?;
+        let log = Box::pin(HubLog::load(&self.stores, &request.selector.hub, (None, None), meter)).await?;
         let (spans, _) = Box::pin(log.kept_since(just_before(recorded))).await?;
-        let survey =
-            Survey::new(Selection { since: recorded, until: recorded, ids: Ids::One(request.id.clone()) });
+        let survey = PurgeSurvey::new(Selection {
+            since: recorded,
+            until: recorded,
+            ids: Ids::One(request.id.clone()),
+        });
         let (survey, _) = Box::pin(log.read(&spans, None, survey)).await?;
         let Some(last) = survey.of(&request.id).last().filter(|it| it.at > recorded) else { return Ok(()) };
         Err(request.refused(&format!(

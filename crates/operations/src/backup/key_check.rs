@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use archive::Error;
 use control::Layout;
-use engine::catalog::backup::ENCRYPTION_SINCE;
 use engine::catalog::{AdminOp, Command};
 use futures_util::future::{BoxFuture, join_all};
 use node::catalog::CatalogClient;
@@ -23,7 +22,7 @@ use runtime::observe::metrics::BackupReporter;
 use runtime::tasks::Supervisor;
 
 use super::store::PlaintextRule;
-use super::{BackupService, ObjectStores, PreparedBackup, is_in_use, store};
+use super::{BackupSetup, ObjectStores, PreparedBackup, is_in_use, store};
 
 /// The pause between checks, in units of `backup.interval`.
 const INTERVALS: u32 = 12;
@@ -78,12 +77,13 @@ fn disagreement(nodes: &[(String, Vec<String>)]) -> Option<String> {
     })
 }
 
-impl ObjectStores {
+impl BackupSetup {
     /// Checks the nodes before a location without a key is enabled, because the first to upload would choose its key.
     ///
     /// Returns whether that ends the cluster's encryption, for which every node must have answered that it has no key.
     pub(super) async fn check_same_keys(&self, hub: &str) -> Result<bool, OperationError> {
-        let (layout, peers) = (self.node.layout().await?, self.node.connected_peers());
+        let (layout, peers) =
+            (self.node.layouts().read().await?, Vec::from_iter(self.node.detector().connected()));
         let calls: Vec<_> =
             peers.iter().map(|it| KEY_IDS.call(self.node.gateway(), *it, &(), NODE_WAIT)).collect();
         let (mut nodes, mut silent) = (vec![("this node".to_owned(), key_ids(&self.node))], None);
@@ -97,7 +97,7 @@ impl ObjectStores {
         disagreement(&nodes).map_or(Ok(()), |why| Err(Error::Key(why)))?;
         // A drill enables a backup of its own accord.
         let is_drill = layout.hubs.iter().any(|it| it.name == hub && it.drill != 0);
-        let is_ending = match self.check_encryption(&layout) {
+        let is_ending = match self.stores.check_encryption(&layout) {
             Err(error) if is_drill => return Err(error.into()),
             checked => checked.is_err(),
         };
@@ -110,11 +110,6 @@ impl ObjectStores {
             .into());
         }
         Ok(is_ending)
-    }
-
-    /// Fails if the cluster encrypts, and this node has no key.
-    pub(crate) fn check_encryption(&self, layout: &Layout) -> Result<(), Error> {
-        if has_key_file(&self.node) { Ok(()) } else { allow_plaintext(layout) }
     }
 
     /// Lets the nodes upload plaintext again, once the catalog has accepted a change that asks for it. Returns a warning.
@@ -145,7 +140,14 @@ impl ObjectStores {
     /// What a plan or a dry run that enables a backup must say, if that may end the cluster's encryption.
     pub fn encryption_danger(&self, layout: &Layout) -> Option<&'static str> {
         let danger = "encryption of backups ends, if no node sets backup.encryption_key_file";
-        self.check_encryption(layout).err().map(|_| danger)
+        self.stores.check_encryption(layout).err().map(|_| danger)
+    }
+}
+
+impl ObjectStores {
+    /// Fails if the cluster encrypts, and this node has no key.
+    pub(crate) fn check_encryption(&self, layout: &Layout) -> Result<(), Error> {
+        if has_key_file(&self.node) { Ok(()) } else { allow_plaintext(layout) }
     }
 
     /// The id of a location's key, or why this node lacks it. Other failures give `Ok(None)`: the archivers report them.
@@ -163,20 +165,23 @@ impl ObjectStores {
     }
 }
 
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    tasks.spawn("backup key calls", service, |service, _| async move {
-        KEY_IDS.serve(service.node.gateway(), |()| std::future::ready(key_ids(&service.node))).await;
+pub(super) fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
+    let node = &stores.node;
+    tasks.spawn("backup key calls", node, |node, _| async move {
+        KEY_IDS.serve(node.gateway(), |()| std::future::ready(key_ids(&node))).await;
     });
     let spec = JobSpec::on_every_node("backup key check").when(is_in_use);
-    spec.spawn(&service.node, tasks, &service.stores, |stores| KeyCheck { stores, findings: Vec::new() });
-    if has_key_file(&service.node) {
+    spec.spawn(node.jobs(), tasks, stores, |stores| KeyCheck { stores, findings: Vec::new() });
+    if has_key_file(node) {
         let spec = JobSpec::on_every_node("backup encryption").when(is_unrecorded);
-        spec.spawn(&service.node, tasks, &service.node, RecordEncryption);
+        spec.spawn(node.jobs(), tasks, node, RecordEncryption);
     }
 }
 
+/// False until the catalog has been read.
 fn is_unrecorded(layout: &Layout) -> bool {
-    layout.cluster_settings.cluster_version() >= ENCRYPTION_SINCE && !layout.cluster_settings.encrypts_backups
+    layout.cluster_settings.cluster_version() >= engine::cluster_version::CLUSTER_VERSION_MIN
+        && !layout.cluster_settings.encrypts_backups
 }
 
 /// Runs before any backup is enabled, so that the record exists even if this node is down then.

@@ -10,9 +10,11 @@ use futures_util::future::{BoxFuture, FutureExt as _, join_all, ready, try_join,
 use procedures::OperationError;
 use runtime::observe::codes;
 
+use super::Selector;
 use super::caveats::Caveats;
-use super::report::{verification, warning};
-use super::{BackupService, Selector};
+use super::history::HistoryReader;
+use super::report::verification;
+use crate::admin::warnings::warning;
 
 /// The objects and bytes that one list reads. Archives that fit are read whole, newest first.
 const READ_BUDGET: (usize, u64) = (4_096, 32 << 20);
@@ -20,7 +22,7 @@ const READ_BUDGET: (usize, u64) = (4_096, 32 << 20);
 const READ_WAIT: Duration = Duration::from_secs(20);
 const CONCURRENT_ARCHIVES: usize = 4;
 
-impl BackupService {
+impl HistoryReader {
     /// The ranges and gaps of each archive. A damaged archive does not hide the others.
     pub fn list_archives<'a>(
         &'a self,
@@ -28,13 +30,15 @@ impl BackupService {
         presence_only: bool,
     ) -> BoxFuture<'a, Result<ArchiveList, OperationError>> {
         Box::pin(async move {
-            let (now, mut history) = (self.now(), self.history(selector).await?);
+            let (now, mut history) = (self.node.time().time_of_day(), self.history(selector).await?);
             let lost = self.find_lost(&mut history).await?;
             let (opened, mut archives, mut budget) = (history.archives(), Vec::new(), READ_BUDGET);
             for some in opened.chunks(CONCURRENT_ARCHIVES) {
                 let loads = Vec::from_iter(some.iter().map(|(archive, _)| match lost.get(&archive.id) {
                     Some(error) => ready(Err(error.clone())).boxed(),
-                    None => Survey::load(archive, history.replaced_at(&archive.id), presence_only).boxed(),
+                    None => {
+                        ArchiveSurvey::load(archive, history.replaced_at(&archive.id), presence_only).boxed()
+                    }
                 }));
                 let mut reports = Vec::new();
                 for (mut survey, (_, descriptor)) in join_all(loads).await.into_iter().zip(some) {
@@ -52,7 +56,7 @@ impl BackupService {
 }
 
 /// An archive whose recent objects are listed.
-struct Survey {
+struct ArchiveSurvey {
     timeline: Timeline,
     verified: Option<Verification>,
     caveats: Caveats,
@@ -61,7 +65,7 @@ struct Survey {
     to_read: Option<(usize, u64)>,
 }
 
-impl Survey {
+impl ArchiveSurvey {
     async fn load(
         archive: &Archive,
         replaced: Option<Timestamp>,
@@ -98,7 +102,7 @@ impl Survey {
 }
 
 async fn report(
-    survey: Result<Survey, Error>,
+    survey: Result<ArchiveSurvey, Error>,
     descriptor: &Descriptor,
     now: Timestamp,
 ) -> Result<BackupArchive, Error> {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::history::HubNames;
+use archive::history::{Histories, HubNames};
+use archive::link::LinkStore;
 use archive::objects::Descriptor;
 use archive::{Archive, Bucket, retention};
 use bytes::Bytes;
@@ -12,11 +13,11 @@ use engine::catalog::HubView;
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::serving::Group;
 use node::Node;
+use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
+use procedures::uploader::archive_not_found;
 use tokio::sync::Semaphore;
 
-use super::frontiers::Frontiers;
-use super::history::ForkChecks;
 use super::key_check::ClusterRule;
 use super::{TRANSFERS_MAX, off_runtime, store};
 
@@ -26,11 +27,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct ObjectStores {
     pub(super) node: Arc<Node>,
-    /// When this process started.
-    pub(super) started: engine::time::Timestamp,
-    pub(super) hub_names: HubNames,
-    pub(super) fork_checks: ForkChecks,
-    pub(super) frontiers: Frontiers,
+    hub_names: HubNames,
     clients: store::Stores,
     stagings: Semaphore,
     staging_locks: Mutex<BTreeMap<Group, Arc<tokio::sync::Mutex<()>>>>,
@@ -38,14 +35,11 @@ pub struct ObjectStores {
 
 impl ObjectStores {
     /// Connects to nothing until a location is used.
-    pub fn new(node: Arc<Node>) -> Arc<Self> {
+    pub(super) fn new(node: Arc<Node>) -> Arc<Self> {
         Arc::new(Self {
-            started: node.time_of_day(),
-            frontiers: Frontiers::load(&node),
             clients: store::Stores::new(Arc::new(ClusterRule(Arc::clone(node.catalog())))),
             node,
             hub_names: HubNames::default(),
-            fork_checks: ForkChecks::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),
             staging_locks: Mutex::default(),
         })
@@ -67,7 +61,7 @@ impl ObjectStores {
     }
 
     pub(super) fn bucket_on(&self, store: Arc<dyn archive::Store>) -> Bucket {
-        Bucket { store, cluster_version: self.node.gateway().agreed().cluster_version().max(BACKUP_SINCE) }
+        Bucket { store, cluster_version: self.node.gateway().cluster_version().get().max(BACKUP_SINCE) }
     }
 
     /// Reads one object without decrypting it. A result longer than `bytes_max` is incomplete.
@@ -130,9 +124,52 @@ impl ObjectStores {
         let may_pin = Box::pin(self.may_pin(archive)).await;
         let pin = may_pin.then(|| Pin { archive: archive.clone(), name: hex::encode(self.nonce()) });
         if let Some(pin) = &pin {
-            drop(retention::pin(archive, &pin.name, self.node.time_of_day()).await);
+            drop(retention::pin(archive, &pin.name, self.node.time().time_of_day()).await);
         }
         pin
+    }
+
+    /// Fails if the store at `url` is not the one to which this cluster's hubs have uploaded.
+    pub(super) async fn check_store(&self, url: &str) -> Result<(), OperationError> {
+        self.check_archives(&self.hubs_backed_up_to(url).await?).await
+    }
+
+    pub(super) async fn hubs_backed_up_to(&self, url: &str) -> Result<Vec<HubView>, OperationError> {
+        let mut hubs = self.node.catalog().hubs().await?;
+        hubs.retain(|hub| hub.deleted.is_none() && hub.backup.url == url);
+        Ok(hubs)
+    }
+
+    /// Fails if one of the hubs has uploaded, and the store holds none of their archives.
+    pub(super) async fn check_archives(&self, hubs: &[HubView]) -> Result<(), OperationError> {
+        for view in hubs {
+            if self.archive_of(view)?.exists().await? {
+                return Ok(());
+            }
+        }
+        for view in hubs {
+            let has_uploaded = |it: &MaintenanceStatus| {
+                it.state.config.archive == view.backup.archive && it.state.progress.run > 0
+            };
+            let (_, hub) = self.node.hubs().current(&view.name).await?;
+            // Another node may have started the archive since the first look.
+            if hub.maintenance_of_all().await?.iter().any(has_uploaded)
+                && !self.archive_of(view)?.exists().await?
+            {
+                return Err(archive_not_found(&view.backup).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// All histories of a hub name in a location.
+    pub(crate) async fn histories(&self, url: &str, hub: &str) -> Result<Histories, OperationError> {
+        let bucket = self.bucket(url)?;
+        Ok(Histories::load_with(&bucket, hub, &self.hub_names).await?)
+    }
+
+    pub(super) fn link_store_at(&self, url: &str, hub: &str) -> Result<LinkStore, OperationError> {
+        Ok(LinkStore::new(self.bucket(url)?, hub))
     }
 }
 

@@ -6,67 +6,69 @@
 use std::sync::Arc;
 
 use api::{RepeatedWork, RestorePreview, WorkSample};
-use archive::stage::{Entries, Meter, Sources, StagedTable};
-use archive::{Error, Timeline, show_time};
+use archive::erasure::Erasures;
+use archive::stage::{Entries, Sources, StagedTable};
+use archive::{Error, Meter, Timeline, show_time};
 use engine::event::ActionKind;
-use engine::partition::command::Command;
+use engine::partition::command::{Command, Entry};
 use engine::partition::effect::Effect;
 use engine::partition::maintenance::overdue_timers;
 use engine::partition::{Cursor, outstanding};
 use engine::time::Timestamp;
 use procedures::OperationError;
 
-use super::diff::{Comparison, Other, PAGE_ROWS, SAMPLES};
-use super::{BackupService, RestorePoint};
+use super::diff::{AfterSide, Comparison, PAGE_ROWS, SAMPLES};
+use super::{ObjectStores, RestorePoint, Scratch};
 
-impl BackupService {
-    /// Stages the cut one partition at a time, and compares it with the live hub called `name`.
-    pub(super) async fn preview(
-        &self,
-        name: &str,
-        point: RestorePoint,
-        meter: Arc<Meter>,
-    ) -> Result<RestorePreview, OperationError> {
-        let (archive, scratch, now) = (point.archive.clone(), self.scratch(), self.now());
-        let (live, mut preview) = (self.node.current_hub(name).await, RestorePreview::default());
-        if live.as_ref().is_ok_and(|(view, _)| view.backup.archive != archive.id) {
+/// Stages the cut one partition at a time, and compares it with the live hub called `name`.
+pub(super) async fn preview(
+    stores: &ObjectStores,
+    name: &str,
+    point: RestorePoint,
+    meter: Arc<Meter>,
+) -> Result<RestorePreview, OperationError> {
+    let node = stores.node();
+    let (archive, scratch, now) = (point.archive.clone(), Scratch::new(node), node.time().time_of_day());
+    let (live, mut preview) = (node.hubs().current(name).await, RestorePreview::default());
+    if live.as_ref().is_ok_and(|(view, _)| view.backup.archive != archive.id) {
+        preview.incomplete.push(format!(
+            "activities that were scheduled after the end of archive {} are not counted",
+            archive.id
+        ));
+    }
+    let mut comparison =
+        live.map(|(_, hub)| Comparison::new(AfterSide::Live(hub), SAMPLES)).map_err(OperationError::from);
+    let work = async move || {
+        let erasures = point.erasures().await?;
+        let mut sources = Sources::open(&point.archive, &point.cut.points, &meter).await?;
+        while let Some((partition, source)) = sources.next_source().await {
+            let mut table = source.stage(&scratch.disk, &scratch.path).await?;
+            table.erase(&erasures)?;
+            add_open_activities(&mut table, &mut preview.activities)?;
+            add_overdue_timers(&mut table, now, &mut preview.timers)?;
+            if let Ok(so_far) = &mut comparison
+                && let Err(error) = so_far.add(&mut table, partition, point.archive.partitions).await
+            {
+                comparison = Err(error);
+            }
+        }
+        match comparison {
+            Ok(found) => {
+                preview.collections = found.collections();
+                (preview.instances, preview.entities) = (Some(found.instances), Some(found.entities))
+            }
+            Err(why) => {
+                preview.incomplete.push(format!("the backup was not compared with a live hub: {why}"))
+            }
+        }
+        if let Err(why) = add_later_activities(&point, &erasures, &meter, &mut preview.activities).await {
             preview.incomplete.push(format!(
-                "activities that were scheduled after the end of archive {} are not counted",
-                archive.id
+                "more activities may run again, because the later log has a gap or is unreadable: {why}"
             ));
         }
-        let mut comparison =
-            live.map(|(_, hub)| Comparison::new(Other::Live(hub), SAMPLES)).map_err(OperationError::from);
-        let work = async move || {
-            let mut sources = Sources::open(&point.archive, &point.cut.points, &meter).await?;
-            while let Some((partition, source)) = sources.next_source().await {
-                let mut table = source.stage(&scratch.disk, &scratch.path).await?;
-                add_open_activities(&mut table, &mut preview.activities)?;
-                add_overdue_timers(&mut table, now, &mut preview.timers)?;
-                if let Ok(so_far) = &mut comparison
-                    && let Err(error) = so_far.add(&mut table, partition, point.archive.partitions).await
-                {
-                    comparison = Err(error);
-                }
-            }
-            match comparison {
-                Ok(found) => {
-                    preview.collections = found.collections();
-                    (preview.instances, preview.entities) = (Some(found.instances), Some(found.entities))
-                }
-                Err(why) => {
-                    preview.incomplete.push(format!("the backup was not compared with a live hub: {why}"))
-                }
-            }
-            if let Err(why) = add_later_activities(&point, &meter, &mut preview.activities).await {
-                preview.incomplete.push(format!(
-                    "more activities may run again, because the later log has a gap or is unreadable: {why}"
-                ));
-            }
-            Ok(preview)
-        };
-        self.stores.staging(&archive, work).await
-    }
+        Ok(preview)
+    };
+    stores.staging(&archive, work).await
 }
 
 fn add(work: &mut RepeatedWork, instance: &str, detail: impl FnOnce() -> String) {
@@ -111,6 +113,7 @@ fn add_overdue_timers(
 /// An upper bound: the log also holds turns that were rejected as stale.
 async fn add_later_activities(
     point: &RestorePoint,
+    erasures: &Erasures,
     meter: &Meter,
     found: &mut RepeatedWork,
 ) -> Result<(), Error> {
@@ -118,11 +121,13 @@ async fn add_later_activities(
     for (partition, (from, to)) in (0..).zip(point.cut.points.iter().zip(&newest.points)) {
         let mut entries = Entries::open(&point.archive, partition, (from.index, to.index), meter).await?;
         while let Some((_, entry)) = entries.next_entry().await? {
-            let turns = match entry.and_then(|it| it.command) {
+            let Some(Entry { at, command, .. }) = entry else { continue };
+            let mut turns = match command {
                 Some(Command::CompleteOrchestrationTurn(turn)) => vec![turn],
                 Some(Command::CompleteTurns(joined)) => joined.turns,
                 Some(_) | None => continue,
             };
+            turns.retain(|it| !erasures.covers(&it.instance, at.into()));
             for (turn, action) in turns.iter().flat_map(|turn| std::iter::repeat(turn).zip(&turn.actions)) {
                 if let Some(ActionKind::ScheduleTask(task)) = &action.kind {
                     add(found, &turn.instance, || {

@@ -1,25 +1,35 @@
 //! Uploads the definitions that a restore needs, and sends a hub's backup configuration to its partitions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use archive::objects::{CatalogHub, CatalogSnapshot, Descriptor};
+use engine::catalog::backup::{Backups, PendingFence};
 use engine::catalog::services::ChangeService;
 use engine::catalog::{
     CreateCredential, CreateHub, CredentialView, HubView, Lease, Lock, SetClusterSettings,
 };
 use engine::partition::maintenance::Operation;
-use node::Hub;
-use partition::maintenance::MaintenanceStatus;
+use node::{Hub, Node};
 use procedures::OperationError;
-use procedures::uploader::archive_not_found;
 
-use super::{ObjectStores, report};
+use super::history::Registers;
+use super::link::decode_record;
+use super::{ObjectStores, audit_log, report};
 
-impl ObjectStores {
+/// Writes descriptors and catalog snapshots, and points partitions at their archive.
+#[derive(Debug, Clone)]
+pub(crate) struct Publisher {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) registers: Registers,
+}
+
+impl Publisher {
     /// Uploads a hub's descriptor and configures its partitions. Returns `false` if that must wait for a thaw.
     pub(super) async fn publish_hub(&self, name: &str) -> Result<bool, OperationError> {
-        let (view, hub) = self.node.current_hub(name).await?;
-        if awaits_takeover(&view, &hub).await? && !self.standing(name).await?.has_taken_over() {
+        let (view, hub) = self.node.hubs().current(name).await?;
+        if awaits_takeover(&view, &hub).await? && !self.registers.state(name).await?.has_taken_over() {
             return Ok(false);
         }
         // Partitions are configured even if the store fails, so that they retain their logs and report the error.
@@ -38,51 +48,18 @@ impl ObjectStores {
 
     /// Starts an archive only in the cluster's own store, and never a second time: its segments would have no base.
     async fn publish_descriptor(&self, view: &HubView) -> Result<(), OperationError> {
-        self.check_archives(std::slice::from_ref(view)).await?;
-        self.check_store(&view.backup.url).await?;
+        self.stores.check_archives(std::slice::from_ref(view)).await?;
+        self.stores.check_store(&view.backup.url).await?;
         self.describe(view).await
-    }
-
-    /// Fails if the store at `url` is not the one to which this cluster's hubs have uploaded.
-    pub(super) async fn check_store(&self, url: &str) -> Result<(), OperationError> {
-        self.check_archives(&self.hubs_backed_up_to(url).await?).await
-    }
-
-    pub(super) async fn hubs_backed_up_to(&self, url: &str) -> Result<Vec<HubView>, OperationError> {
-        let mut hubs = self.node.catalog().hubs().await?;
-        hubs.retain(|hub| hub.deleted.is_none() && hub.backup.url == url);
-        Ok(hubs)
-    }
-
-    /// Fails if one of the hubs has uploaded, and the store holds none of their archives.
-    async fn check_archives(&self, hubs: &[HubView]) -> Result<(), OperationError> {
-        for view in hubs {
-            if self.archive_of(view)?.exists().await? {
-                return Ok(());
-            }
-        }
-        for view in hubs {
-            let has_uploaded = |it: &MaintenanceStatus| {
-                it.state.config.archive == view.backup.archive && it.state.progress.run > 0
-            };
-            let (_, hub) = self.node.current_hub(&view.name).await?;
-            // Another node may have started the archive since the first look.
-            if hub.maintenance_of_all().await?.iter().any(has_uploaded)
-                && !self.archive_of(view)?.exists().await?
-            {
-                return Err(archive_not_found(&view.backup).into());
-            }
-        }
-        Ok(())
     }
 
     /// Enters the hub's archive in its register, and then writes its descriptor.
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
-        let (standing, url) = (self.check_register(&view.name).await?, &view.backup.url);
+        let (register, url) = (self.registers.check_register(&view.name).await?, &view.backup.url);
         // A late descriptor without a record would pass for the hub's newest archive.
         if view.deleted.is_some() {
-            self.write_pending(&view.name, url, &standing).await?;
-        } else if !standing.has_recorded(view) {
+            self.registers.write_pending(&view.name, url, &register).await?;
+        } else if !register.has_recorded(view) {
             return Ok(());
         }
         let placements = self.node.catalog().placements(view.id).await?;
@@ -94,14 +71,15 @@ impl ObjectStores {
             cluster: backups.cluster.clone(),
             lineage: view.lineage().0,
             hub: definition(view, &self.node.catalog().leases().await?),
-            started: self.node.time_of_day().into(),
+            started: self.node.time().time_of_day().into(),
             keep_days: view.backup.keep_days,
             recovered_lineage,
             founding: None,
             fences: Box::pin(self.fences_to_publish(view, &backups)).await?,
             interval_ms: report::millis(self.node.config().backup.interval),
+            subscriptions: None,
         };
-        Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
+        Ok(archive::history::describe(&self.stores.bucket(&view.backup.url)?, descriptor).await?)
     }
 
     /// Uploads a catalog snapshot to every location that a hub is backed up to, or to `only` that one.
@@ -113,7 +91,7 @@ impl ObjectStores {
         let (mut hubs, mut urls) = (Vec::new(), BTreeSet::new());
         for view in self.node.catalog().hubs().await?.into_iter().filter(|hub| hub.deleted.is_none()) {
             let is_waiting = view.origin.is_some()
-                && awaits_takeover(&view, &self.node.current_hub(&view.name).await?.1).await?;
+                && awaits_takeover(&view, &self.node.hubs().current(&view.name).await?.1).await?;
             let url = if is_waiting { String::new() } else { view.backup.url };
             // Copies of a cluster share their snapshots' names, so one that has lost all its hubs there writes none.
             let is_lost = backups.superseded.iter().any(|it| it.hub == view.id.0 && it.url == url);
@@ -123,7 +101,7 @@ impl ObjectStores {
         let lock = if settings.lock() == Lock::Locked { Lock::Locked } else { Lock::Open };
         let snapshot = CatalogSnapshot {
             cluster: backups.cluster,
-            at: self.node.now().into(),
+            at: self.node.time().now().into(),
             audit_number: audit.number,
             audit_hash: audit.hash,
             hubs,
@@ -143,12 +121,37 @@ impl ObjectStores {
         let mut outcome = Ok(());
         for url in &urls {
             let upload = async {
-                self.check_store(url).await?;
-                Ok(self.bucket(url)?.put_catalog(&snapshot).await?)
+                self.stores.check_store(url).await?;
+                let bucket = self.stores.bucket(url)?;
+                bucket.put_catalog(&snapshot).await?;
+                if self.node.config().backup.encryption_key_file.is_some() {
+                    audit_log::upload(&self.node, &bucket, &snapshot.cluster, snapshot.audit_number).await?;
+                }
+                Ok(())
             };
             outcome = outcome.and(Box::pin(upload).await);
         }
         outcome
+    }
+
+    /// The fences for a hub's descriptor.
+    async fn fences_to_publish(
+        &self,
+        view: &HubView,
+        backups: &Backups,
+    ) -> Result<Vec<PendingFence>, OperationError> {
+        let (url, mut fences) = (&view.backup.url, Vec::new());
+        let bucket = self.stores.bucket(url)?;
+        for fence in backups.fences.iter().filter(|it| it.hub == view.name) {
+            // A store that has returned gets its fence at once, but a new one may have the lost one's URL.
+            if fence.url != *url
+                || (fence.register.is_none()
+                    && !bucket.archive_ids().await?.contains(&decode_record(&fence.record)?.archive))
+            {
+                fences.push(fence.clone());
+            }
+        }
+        Ok(fences)
     }
 }
 
@@ -176,6 +179,7 @@ pub(super) fn definition(view: &HubView, leases: &[Lease]) -> CreateHub {
         limits: view.limits.if_set(),
         recovery: view.recovery.clone(),
         volatile: view.volatile,
+        key_partitions: view.key_partitions,
         ..CreateHub::default()
     }
 }

@@ -12,9 +12,9 @@ use engine::time::Timestamp;
 use futures_util::future::LocalBoxFuture;
 use procedures::OperationError;
 
-use super::replay::{Logged, Visitor, instance_or_entity};
+use super::replay::{ArchivedEntry, Visitor, instance_or_entity};
 
-/// The purges that an undo asks for. It never asks for those of retention.
+/// The purges that an undo asks for. It never asks for those of retention, or of erased ids.
 #[derive(Debug, Clone)]
 pub(super) struct Selection {
     pub(super) since: Timestamp,
@@ -31,7 +31,7 @@ pub(super) enum Ids {
 }
 
 impl Selection {
-    pub(super) fn includes(&self, logged: &Logged<'_>, id: &str) -> bool {
+    pub(super) fn includes(&self, logged: &ArchivedEntry<'_>, id: &str) -> bool {
         // Retention purges by age, and never recursively.
         let is_retention = matches!(
             &logged.entry.command,
@@ -41,45 +41,55 @@ impl Selection {
             Ids::Prefix(prefix) => id.starts_with(prefix) && id.starts_with('@') == prefix.starts_with('@'),
             Ids::One(one) => one.as_str() == id,
         };
-        has_id && !is_retention && (self.since..=self.until).contains(&Timestamp::from(logged.entry.at))
+        let at = Timestamp::from(logged.entry.at);
+        has_id && !is_retention && (self.since..=self.until).contains(&at) && !logged.erasures.covers(id, at)
     }
 }
 
 /// A purge that took effect.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct PastPurge {
     pub(super) at: Timestamp,
     position: LogId,
     /// Tells the instance from another with its id. `None` for an entity, or if the backup lacks the state.
     pub(super) created: Option<Timestamp>,
     pub(super) is_selected: bool,
+    /// Its parent, if it has one and an erasure has followed. That may have reached it without naming it.
+    parent: Option<InstanceId>,
 }
 
 /// The selected purges, and all later purges of their ids.
-pub(super) struct Survey {
+pub(super) struct PurgeSurvey {
     pub(super) selection: Selection,
     /// Oldest first.
-    purges: BTreeMap<String, Vec<Seen>>,
+    purges: BTreeMap<String, Vec<PastPurge>>,
 }
 
-impl Survey {
+impl PurgeSurvey {
     pub(super) fn new(selection: Selection) -> Self {
         Self { selection, purges: BTreeMap::new() }
     }
 
-    pub(super) fn of(&self, id: &InstanceId) -> &[Seen] {
+    pub(super) fn of(&self, id: &InstanceId) -> &[PastPurge] {
         self.purges.get(id.as_str()).map_or(&[], Vec::as_slice)
     }
 
+    /// The ancestors that must not have been erased, nearest first. The undo restores all but the last.
+    pub(super) fn ancestors<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = &'a InstanceId> + use<'a> {
+        let parent = move |id: &InstanceId| self.of(id).iter().rfind(|it| it.is_selected)?.parent.as_ref();
+        // Id reuse can make an instance its own ancestor.
+        std::iter::successors(parent(id), move |it| parent(it)).take(self.purges.len())
+    }
+
     /// The purges of an id that follow the one in this entry.
-    pub(super) fn after(&self, id: &InstanceId, logged: &Logged<'_>) -> &[Seen] {
+    pub(super) fn after(&self, id: &InstanceId, logged: &ArchivedEntry<'_>) -> &[PastPurge] {
         let (all, at) = (self.of(id), Timestamp::from(logged.entry.at));
         let own = all.iter().position(|it| (it.at, it.position) == (at, logged.id));
         own.and_then(|own| all.get(own + 1..)).unwrap_or_default()
     }
 }
 
-impl Visitor for Survey {
+impl Visitor for PurgeSurvey {
     fn reads(&self, partition: u32, partitions: u32) -> bool {
         match &self.selection.ids {
             Ids::Prefix(_) => true,
@@ -89,17 +99,22 @@ impl Visitor for Survey {
 
     fn visit<'a>(
         &'a mut self,
-        logged: Logged<'a>,
+        logged: ArchivedEntry<'a>,
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let is_wanted = |id: &str| self.selection.includes(&logged, id) || self.purges.contains_key(id);
-            for (id, created) in apply(&logged, scan, is_wanted, created)? {
+            let is_before_erasure = logged.erasures.any_after(logged.entry.at.into());
+            let read =
+                |table: &mut StagedTable, id: &InstanceId| Ok((created(table, id)?, parent_of(table, id)?));
+            for (id, found) in apply(&logged, scan, is_wanted, read)? {
+                let (created, parent) = found.unwrap_or_default();
                 let is_selected = self.selection.includes(&logged, id.as_str());
-                let seen = Seen {
+                let seen = PastPurge {
                     at: logged.entry.at.into(),
                     position: logged.id,
-                    created: created.flatten(),
+                    created,
+                    parent: parent.filter(|_| is_before_erasure),
                     is_selected,
                 };
                 // Most ids have one purge.
@@ -114,6 +129,14 @@ pub(super) fn created(table: &mut StagedTable, id: &InstanceId) -> Result<Option
     Ok(table.view(|rows| view::instance(rows, id, false))?.map(|it| it.created))
 }
 
+pub(super) fn parent_of(
+    table: &mut StagedTable,
+    id: &InstanceId,
+) -> Result<Option<InstanceId>, archive::Error> {
+    let parent = table.view(|rows| view::instance(rows, id, false))?.and_then(|it| it.parent);
+    Ok(parent.and_then(|it| InstanceId::parse(&it.instance).ok()))
+}
+
 fn exists(table: &mut StagedTable, id: &InstanceId) -> Result<bool, archive::Error> {
     if EntityId::is_meant(id.as_str()) {
         Ok(table.view(|rows| import::export(rows, id.as_str()))? != Err(NotExportable::NotFound))
@@ -125,7 +148,7 @@ fn exists(table: &mut StagedTable, id: &InstanceId) -> Result<bool, archive::Err
 /// Applies an entry. Returns the wanted ids that it purged, each with what `read` found just before, or with `None` if
 /// the backup lacks that state.
 pub(super) fn apply<T>(
-    logged: &Logged<'_>,
+    logged: &ArchivedEntry<'_>,
     scan: &mut LogScan<'_>,
     is_wanted: impl Fn(&str) -> bool,
     read: impl Fn(&mut StagedTable, &InstanceId) -> Result<T, archive::Error>,

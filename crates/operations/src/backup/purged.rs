@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Omission, PurgedRestore, PurgedRestoreRequest, shell_word};
+use archive::Meter;
 use archive::show_time;
+use archive::stage::StagedTable;
 use archive::stage::salvage::LogScan;
-use archive::stage::{Meter, StagedTable};
 use bytes::Bytes;
 use engine::catalog::AdminOp;
 use engine::id::{EntityId, InstanceId};
@@ -25,10 +26,9 @@ use procedures::OperationError;
 use prost::Message as _;
 use runtime::observe::codes;
 
-use super::instance::{staged_value, store_value};
-use super::purge_survey::{self, Ids, Seen, Selection, Survey};
-use super::replay::{Logged, Visitor, require_thawed};
-use super::{BackupService, require_cluster_version};
+use super::instance::{InstanceRestorer, staged_value, store_value};
+use super::purge_survey::{self, Ids, PastPurge, PurgeSurvey, Selection};
+use super::replay::{ArchivedEntry, HubLog, Visitor, require_thawed};
 
 const LISTED_MAX: usize = 1_000;
 /// Imports that are sent together, and their size.
@@ -50,7 +50,7 @@ pub struct PurgedRequest {
     pub by: String,
 }
 
-impl BackupService {
+impl InstanceRestorer {
     /// Restores what was purged, or for a dry run counts it. Repeating it restores only what is still missing.
     pub fn restore_purged(
         &self,
@@ -58,14 +58,13 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<PurgedRestore, OperationError>> {
         Box::pin(async move {
-            require_cluster_version(&self.node).await?;
-            let (view, hub) = self.node.current_hub(&request.hub).await?;
+            let (view, hub) = self.node.hubs().current(&request.hub).await?;
             self.stores.archive_of(&view)?;
-            let log = Box::pin(self.hub_log(&view.name, (None, None), &meter)).await?;
+            let log = Box::pin(HubLog::load(&self.stores, &view.name, (None, None), &meter)).await?;
             let (spans, began) =
                 Box::pin(log.kept_since(request.since.minus(Duration::from_nanos(1)))).await?;
             let ids = Ids::Prefix(request.options.prefix.clone());
-            let survey = Survey::new(Selection { since: request.since, until: request.until, ids });
+            let survey = PurgeSurvey::new(Selection { since: request.since, until: request.until, ids });
             let (since, until, is_dry) =
                 (show_time(request.since), show_time(request.until), request.options.dry_run);
             if !is_dry {
@@ -78,8 +77,7 @@ impl BackupService {
                 let event = audit_event(AdminOp::RestoreInstance, &view.name, &detail);
                 self.node.catalog().record_audit_event(&request.by, event).await?;
             }
-            let (end, has_retention) =
-                (Some(request.until), self.node.config().hubs.retention.of(&view.name).is_some());
+            let (end, has_retention) = (Some(request.until), hub.retention(self.node.config()).is_some());
             let receipt = PurgedRestore { since, until, ..PurgedRestore::default() };
             let undo = Undo { request, survey, hub, has_retention, batch: Vec::new(), bytes: 0, receipt };
             let interrupted = |why: OperationError| {
@@ -106,7 +104,7 @@ impl BackupService {
 }
 
 /// An instance or entity just before its purge.
-struct Purged {
+struct PurgedInstance {
     id: InstanceId,
     at: Timestamp,
     /// Tells the instance from another with its id.
@@ -118,7 +116,7 @@ struct Purged {
     is_outdated: bool,
 }
 
-impl Purged {
+impl PurgedInstance {
     fn read(table: &mut StagedTable, id: &InstanceId, at: Timestamp) -> Result<Self, archive::Error> {
         let exported = table.view(|rows| import::export(rows, id.as_str()))?;
         let created = purge_survey::created(table, id)?;
@@ -137,6 +135,7 @@ const NO_SNAPSHOT: &str = "its archive has no usable snapshot from before its pu
     --at and an earlier time from this list";
 
 const REUSED: &str = "its id was used and purged again, and only the last state of an id is restored";
+const MAYBE_ERASED: &str = "it may have been erased with an ancestor that the hub lacks; restore that first";
 const OUTDATED: &str =
     "it returned and was purged again, after the interval or by retention, so this is not its last state";
 
@@ -148,10 +147,10 @@ enum Outcome {
 
 struct Undo {
     request: PurgedRequest,
-    survey: Survey,
+    survey: PurgeSurvey,
     hub: Arc<Hub>,
     has_retention: bool,
-    batch: Vec<Purged>,
+    batch: Vec<PurgedInstance>,
     bytes: usize,
     receipt: PurgedRestore,
 }
@@ -159,21 +158,34 @@ struct Undo {
 impl Visitor for Undo {
     fn visit<'a>(
         &'a mut self,
-        logged: Logged<'a>,
+        logged: ArchivedEntry<'a>,
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let at = Timestamp::from(logged.entry.at);
             let is_wanted = |id: &str| self.survey.selection.includes(&logged, id);
-            let found =
-                purge_survey::apply(&logged, scan, is_wanted, |table, id| Purged::read(table, id, at))?;
+            let found = purge_survey::apply(&logged, scan, is_wanted, |table, id| {
+                PurgedInstance::read(table, id, at)
+            })?;
             for (id, purged) in found {
                 let Some(mut purged) = purged else {
                     self.count(&id, None, &Outcome::Failed(NO_SNAPSHOT));
                     continue;
                 };
+                let eldest = self.survey.ancestors(&id).last().cloned();
+                if let Some(ancestor) = eldest {
+                    if logged.erasures.covers(ancestor.as_str(), at) {
+                        continue;
+                    }
+                    if self.survey.of(&ancestor).is_empty()
+                        && self.hub.instance(&ancestor, false).await?.is_none()
+                    {
+                        self.count(&id, Some(at), &Outcome::Failed(MAYBE_ERASED));
+                        continue;
+                    }
+                }
                 let later = self.survey.after(&id, &logged);
-                let is_same = |it: &Seen| it.created.is_some() && it.created == purged.created;
+                let is_same = |it: &PastPurge| it.created.is_some() && it.created == purged.created;
                 if later.iter().any(|it| it.is_selected && is_same(it)) {
                     continue;
                 }
@@ -205,7 +217,7 @@ impl Undo {
         Ok(())
     }
 
-    async fn import(&self, purged: &Purged) -> Result<Outcome, OperationError> {
+    async fn import(&self, purged: &PurgedInstance) -> Result<Outcome, OperationError> {
         let (hub, id) = (&self.hub, &purged.id);
         let Ok(mut exported) = purged.exported.clone() else {
             return Ok(Outcome::Failed("its history is too large for an import, or it had not ended"));

@@ -2,21 +2,14 @@
 
 use std::time::Duration;
 
-use api::{BackupProgress, BackupVerification, HubBackupStatus, RestoreState, Warning};
+use api::{BackupProgress, BackupVerification, RestoreState, Warning};
 use archive::objects::Verification;
 use archive::{Cut, show_time};
-use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
-use futures_util::future::BoxFuture;
 use procedures::OperationError;
-use runtime::observe::codes::{self, Code};
 
-use super::manage::{STORE_WAIT, name_hub};
-use super::{BackupService, RestorePoint};
-
-pub(super) fn warning(code: &Code, detail: String) -> Warning {
-    Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
-}
+use super::RestorePoint;
+use crate::admin::warnings::warning;
 
 pub(super) fn recorded(text: &str) -> Option<Warning> {
     OperationError::recorded(text).map(|error| warning(error.code(), error.to_string()))
@@ -94,47 +87,6 @@ pub(super) fn restore(job: &RestoreJob) -> api::Restore {
         started_at: show_time(began),
         updated_at: show_time(updated),
         digests: job.digests.iter().map(|digest| format!("{digest:016x}")).collect(),
-    }
-}
-
-impl BackupService {
-    /// Reports a hub that cannot be read as a problem, so that it does not hide the others.
-    pub fn report_status<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, HubBackupStatus> {
-        Box::pin(async move {
-            let (status, verification, key) = tokio::join!(biased; self.confirmed_status(&view.name), self.last_verification(view), self.stores.check_key(&view.backup.url));
-            let (rpo, freezes, problem) = match status {
-                Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
-                Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
-            };
-            let problem = problem.filter(|(code, _)| key.is_ok() || **code != codes::BACKUP_LAGGING);
-            let problem = problem.or_else(|| Some((&codes::BACKUP_KEY, key.clone().err()?)));
-            let problem = match problem {
-                None => None,
-                Some((code, _)) if *code == codes::HUB_SUPERSEDED => Some(Warning {
-                    next: code.next.replace("HUB", &view.name),
-                    ..warning(code, self.stores.locate_owner(view).await)
-                }),
-                Some((code, detail)) => Some(warning(code, name_hub(&detail, &view.name))),
-            };
-            let config = Some(&view.backup).filter(|it| it.is_enabled());
-            HubBackupStatus {
-                hub: view.name.clone(),
-                url: config.map(|it| it.url.clone()),
-                archive: config.map(|it| it.archive.clone()),
-                keep_days: config.map(|it| it.keep_days),
-                rpo_ms: config.and(rpo).map(millis),
-                freezes,
-                problem,
-                verification,
-                encryption_key: key.unwrap_or_default(),
-            }
-        })
-    }
-
-    async fn last_verification(&self, view: &HubView) -> Option<BackupVerification> {
-        let archive = self.stores.archive_of(view).ok()?;
-        let last = tokio::time::timeout(STORE_WAIT, archive.verification()).await.ok()?.ok()?;
-        Some(verification(last))
     }
 }
 

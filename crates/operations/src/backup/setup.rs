@@ -1,15 +1,19 @@
 //! Enables and disables backup. A location is probed before the catalog decides, and set up only afterwards.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use engine::catalog::backup::{KEEP_DAYS_MAX, REGISTER_SINCE, SetBackup};
 use engine::catalog::{Command, HubView, Refusal};
 use futures_util::future::BoxFuture;
-use node::HubError;
 use node::catalog::access::audited;
+use node::{HubError, Node};
 use procedures::OperationError;
 
-use super::{Location, ObjectStores, mounts, off_runtime, require_cluster_version};
+use super::link::LinkMover;
+use super::publish::Publisher;
+use super::repair::StoreIdentity;
+use super::{Location, ObjectStores, mounts, off_runtime};
 
 /// A change of a backup location whose store has passed the probe.
 #[derive(Debug)]
@@ -23,15 +27,23 @@ pub struct PreparedBackup {
     pub(super) ends_encryption: bool,
 }
 
-impl ObjectStores {
+/// Checks, prepares and changes the backup locations of hubs and of the cluster.
+#[derive(Debug, Clone)]
+pub struct BackupSetup {
+    pub(crate) node: Arc<Node>,
+    pub(crate) stores: Arc<ObjectStores>,
+    pub(super) publisher: Publisher,
+    pub(super) mover: LinkMover,
+}
+
+impl BackupSetup {
     /// Validates and probes the command's location. It leaves nothing there, because the catalog may still refuse.
     pub fn prepare_backup(
         &self,
         command: SetBackup,
     ) -> BoxFuture<'_, Result<PreparedBackup, OperationError>> {
         Box::pin(async move {
-            require_cluster_version(&self.node).await?;
-            let command = SetBackup { nonce: self.nonce(), ..command };
+            let command = SetBackup { nonce: self.stores.nonce(), ..command };
             Box::pin(self.check_can_leave(&command)).await?;
             if command.url.is_empty() {
                 return Ok(PreparedBackup { command, is_new: false, ends_encryption: false });
@@ -51,20 +63,20 @@ impl ObjectStores {
                 ));
             }
             let url = location.url();
-            self.check_not_rehearsed(url).await?;
-            self.client(url)?.check_settings()?;
+            self.stores.check_not_rehearsed(url).await?;
+            self.stores.client(url)?.check_settings()?;
             // A location that is in use and looks new is not mounted.
-            let is_unused = self.hubs_backed_up_to(url).await?.is_empty();
+            let is_unused = self.stores.hubs_backed_up_to(url).await?.is_empty();
             let parent = self.inspect_directory(&location).await?.filter(|_| is_unused);
             let key = match &parent {
                 Some(parent) => self.probe_in(parent.clone()).await.map(|()| None)?,
                 None => {
-                    Box::pin(self.check_store(url)).await?;
+                    Box::pin(self.stores.check_store(url)).await?;
                     self.probe(url).await?
                 }
             };
             let ends_encryption = key.is_none() && Box::pin(self.check_same_keys(&command.hub)).await?;
-            Box::pin(self.check_link_move(&command.hub, url, parent.is_some())).await?;
+            Box::pin(self.mover.check_link_move(&command.hub, url, parent.is_some())).await?;
             Ok(PreparedBackup {
                 command: SetBackup { url: url.to_owned(), ..command },
                 is_new: parent.is_some(),
@@ -104,15 +116,15 @@ impl ObjectStores {
     /// Returns the id of the location's key, if it has one.
     async fn probe(&self, url: &str) -> Result<Option<String>, OperationError> {
         let nonce = self.node.platform().entropy.next_u64();
-        self.bucket(url)?.probe(nonce).await?;
-        self.client(url)?.probe_listing(nonce).await?;
-        Ok(self.client(url)?.current_key().await?)
+        self.stores.bucket(url)?.probe(nonce).await?;
+        self.stores.client(url)?.probe_listing(nonce).await?;
+        Ok(self.stores.client(url)?.current_key().await?)
     }
 
     /// Probes a file system with a temporary store.
     #[expect(clippy::disallowed_methods, reason = "a backup directory is not on the node's `platform::Disk`")]
     async fn probe_in(&self, parent: PathBuf) -> Result<(), OperationError> {
-        let directory = parent.join(format!(".outlast-probe-{}", hex::encode(self.nonce())));
+        let directory = parent.join(format!(".outlast-probe-{}", hex::encode(self.stores.nonce())));
         let outcome = self.set_up_store(&directory.to_string_lossy()).await;
         let remove = off_runtime(async move || std::fs::remove_dir_all(directory));
         drop(tokio::time::timeout(self.node.config().backup.request_timeout, remove).await);
@@ -120,10 +132,10 @@ impl ObjectStores {
     }
 
     /// Makes a location a store. Existing objects stay.
-    pub(super) fn set_up_store<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
+    fn set_up_store<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             self.inspect_directory(&url.parse()?).await?;
-            self.client(url)?.initialize().await?;
+            self.stores.client(url)?.initialize().await?;
             self.probe(url).await.map(drop)
         })
     }
@@ -154,29 +166,39 @@ impl ObjectStores {
             })
         })
     }
-}
 
-/// Probes a location and commits the command. An empty URL disables backup. It may return a warning.
-pub fn set_backup<'a>(
-    stores: &'a ObjectStores,
-    command: SetBackup,
-    by: &'a str,
-) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
-    Box::pin(async move {
-        let (hub, prepared) = (command.hub.clone(), stores.prepare_backup(command).await?);
-        let command = Command::SetBackup(prepared.command.clone());
-        let outcome = stores.node.catalog().change_hub(&hub, audited(by, command)).await;
-        if matches!(outcome, Ok(_) | Err(HubError::Unavailable(_))) {
-            stores.activate_backup(&prepared).await;
-        }
-        outcome?;
-        let warning = stores.end_encryption(std::slice::from_ref(&prepared), by).await;
-        Box::pin(stores.await_link_move(&hub, &prepared.command.url)).await?;
-        if !hub.is_empty()
-            && let Err(why) = stores.publish_hub(&hub).await
-        {
-            tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
-        }
-        Ok(warning)
-    })
+    /// Probes a location and commits the command. An empty URL disables backup. It may return a warning.
+    pub fn set_backup<'a>(
+        &'a self,
+        command: SetBackup,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+        Box::pin(async move {
+            let (hub, prepared) = (command.hub.clone(), self.prepare_backup(command).await?);
+            let command = Command::SetBackup(prepared.command.clone());
+            let outcome = self.node.catalog().change_hub(&hub, audited(by, command)).await;
+            if matches!(outcome, Ok(_) | Err(HubError::Unavailable(_))) {
+                self.activate_backup(&prepared).await;
+            }
+            outcome?;
+            let warning = self.end_encryption(std::slice::from_ref(&prepared), by).await;
+            Box::pin(self.mover.await_link_move(&hub, &prepared.command.url)).await?;
+            if !hub.is_empty()
+                && let Err(why) = self.publisher.publish_hub(&hub).await
+            {
+                tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
+            }
+            Ok(warning)
+        })
+    }
+
+    /// Continues a hub's backup in whatever is at its URL now, because the earlier store is lost.
+    pub fn adopt_new_store<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            self.stores.archive_of(view)?;
+            self.stores.check_encryption(&self.node.layouts().read().await?)?;
+            self.set_up_store(&view.backup.url).await?;
+            self.publisher.repair_descriptor(view, StoreIdentity::Attested).await
+        })
+    }
 }

@@ -11,7 +11,8 @@ use archive::chain;
 use engine::catalog::{HubView, ReplicaView};
 use engine::id::{NodeId, PartitionId};
 use futures_util::future::{BoxFuture, join, join_all, try_join_all};
-use node::hub::last_upload::{IncompleteBackup, Occasion, STATUS_WAIT};
+use node::error::IncompleteBackup;
+use node::hub::last_upload::{Occasion, STATUS_WAIT};
 use node::{Hub, Node};
 use partition::core::Partition;
 use peers::node_calls::{NodeCall, Service};
@@ -19,7 +20,8 @@ use procedures::OperationError;
 use runtime::tasks::Supervisor;
 use tokio::time::timeout;
 
-use super::{BackupService, is_in_use};
+use super::flush::Flusher;
+use super::is_in_use;
 
 const CALL: NodeCall<(), ()> = NodeCall::protobuf(Service::KeepsRunning);
 const NODE_WAIT: Duration = Duration::from_secs(1);
@@ -55,13 +57,13 @@ fn has_quorum(replicas: &[ReplicaView], running: &BTreeSet<NodeId>) -> bool {
     remaining.len() > replicas.len() / 2 && remaining.iter().any(|it| !it.is_witness())
 }
 
-impl BackupService {
+impl Flusher {
     /// The hubs whose uploads end when this node stops.
     pub fn hubs_stopping_here(&self) -> BoxFuture<'_, Vec<HubView>> {
         Box::pin(async move {
             let (node, layout) = (&self.node, self.node.catalog().last_accepted_layout());
             let has_backup = |it: &HubView| it.deleted.is_none() && it.drill == 0 && it.backup.is_enabled();
-            if !node.is_one_of_several() {
+            if !node.gateway().is_clustered() {
                 let current = timeout(NODE_WAIT, node.catalog().hubs()).await.ok().and_then(Result::ok);
                 return current
                     .unwrap_or_else(|| layout.hubs.clone())
@@ -83,7 +85,7 @@ impl BackupService {
     }
 
     async fn running_peers(&self) -> BTreeSet<NodeId> {
-        let peers = self.node.connected_peers();
+        let peers = Vec::from_iter(self.node.detector().connected());
         let calls =
             Vec::from_iter(peers.iter().map(|it| CALL.call(self.node.gateway(), *it, &(), NODE_WAIT)));
         let replies = join_all(calls).await;
@@ -109,7 +111,7 @@ impl BackupService {
     pub fn upload_before_stop<'a>(&'a self, hubs: &'a [HubView]) -> BoxFuture<'a, Vec<IncompleteBackup>> {
         Box::pin(async move {
             let upload = |view: &'a HubView| async move {
-                let hub = self.node.open_hub_of(view.id)?;
+                let hub = self.node.hub_registry().by_id(view.id)?;
                 if let Err(incomplete) = hub.upload_rest(view, upload_wait(&self.node), Occasion::Stop).await
                 {
                     return Some(incomplete);
@@ -122,8 +124,8 @@ impl BackupService {
             };
             let incomplete = join_all(Vec::from_iter(hubs.iter().map(upload))).await;
             // The background tasks batch both, and are about to be cancelled.
-            let catalog = timeout(CATALOG_WAIT, Box::pin(self.stores.publish_catalog(None)));
-            drop(join(catalog, self.stores.save_marks_everywhere()).await);
+            let catalog = timeout(CATALOG_WAIT, Box::pin(self.publisher.publish_catalog(None)));
+            drop(join(catalog, self.frontiers.save_marks_everywhere()).await);
             incomplete.into_iter().flatten().collect()
         })
     }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use archive::erasure::Erasures;
 use archive::objects::Descriptor;
 use archive::{Archive, Cut, Error, show_time};
 use engine::partition::maintenance::Barrier;
@@ -12,8 +13,9 @@ use platform::Disk;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::BackupService;
-use super::history::HubHistory;
+use super::ObjectStores;
+use super::flush::Flusher;
+use super::history::{HistoryReader, HubHistory};
 
 const SCRATCH_PREFIX: &str = "scratch-";
 
@@ -45,6 +47,13 @@ pub struct RestorePoint {
     pub(super) caveats: super::caveats::Caveats,
 }
 
+impl RestorePoint {
+    /// The erasures that a reader must apply.
+    pub(super) async fn erasures(&self) -> Result<Erasures, Error> {
+        Erasures::load(&self.archive.bucket, &self.descriptor.hub.name).await
+    }
+}
+
 /// A place for one staged table file, which is removed on drop.
 #[derive(Debug)]
 pub struct Scratch {
@@ -52,6 +61,15 @@ pub struct Scratch {
     pub disk: Arc<dyn Disk>,
     /// The file does not exist at first.
     pub path: PathBuf,
+}
+
+impl Scratch {
+    /// A new file name in the node's staging directory.
+    pub(super) fn new(node: &Node) -> Self {
+        let platform = node.platform();
+        let name = format!("{SCRATCH_PREFIX}{:016x}.redb", platform.entropy.next_u64());
+        Self { disk: Arc::clone(&platform.disk), path: node.storage().staging_dir().join(name) }
+    }
 }
 
 impl Drop for Scratch {
@@ -68,7 +86,7 @@ pub(super) fn is_scratch(name: &str) -> bool {
 /// Removes the files in the staging directory whose names match. A later call retries failures.
 pub(super) fn remove_staged(node: &Node, is_obsolete: impl Fn(&str) -> bool) {
     let disk = &node.platform().disk;
-    for path in disk.list(&node.staging_dir()).unwrap_or_default() {
+    for path in disk.list(&node.storage().staging_dir()).unwrap_or_default() {
         if path.file_name().and_then(|name| name.to_str()).is_some_and(&is_obsolete)
             && let Err(why) = disk.remove(&path)
             && why.kind() != std::io::ErrorKind::NotFound
@@ -79,14 +97,23 @@ pub(super) fn remove_staged(node: &Node, is_obsolete: impl Fn(&str) -> bool) {
     }
 }
 
-impl BackupService {
+/// Finds the cut that a [`Selector`] names.
+#[derive(Debug, Clone)]
+pub(super) struct RestorePoints {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) histories: HistoryReader,
+    pub(super) flusher: Flusher,
+}
+
+impl RestorePoints {
     /// Finds a cut. If the time is recent and the hub is running, its pending entries are uploaded first.
-    pub async fn restore_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
+    pub(super) async fn restore_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
         let found = self.archived_point(selector).await;
         let is_lacking = matches!(found, Err(OperationError::Archive(Error::NoRestorePoint(_))));
         if is_lacking
-            && selector.at.is_none_or(|at| at <= self.now())
-            && self.flush(&selector.hub, Barrier::default()).await.is_ok()
+            && selector.at.is_none_or(|at| at <= self.node.time().time_of_day())
+            && self.flusher.flush(&selector.hub, Barrier::default()).await.is_ok()
         {
             return self.archived_point(selector).await;
         }
@@ -94,8 +121,8 @@ impl BackupService {
     }
 
     /// Finds a cut in what the store holds now.
-    pub async fn archived_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
-        let history = self.history(selector).await?;
+    pub(super) async fn archived_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
+        let history = self.histories.history(selector).await?;
         let found = history.point(selector.at).await;
         Box::pin(self.stores.report_findings(&history.archives())).await;
         let why = match found {
@@ -121,12 +148,5 @@ impl BackupService {
         let options = Vec::from_iter(others.map(|it| format!("--from {}", api::shell_word(it))));
         (!options.is_empty() && !is_current && selector.archive.is_none())
             .then(|| format!(". The hub has other backup locations; pass {}", options.join(" or ")))
-    }
-
-    /// A new scratch file name.
-    pub fn scratch(&self) -> Scratch {
-        let platform = self.node.platform();
-        let name = format!("{SCRATCH_PREFIX}{:016x}.redb", platform.entropy.next_u64());
-        Scratch { disk: Arc::clone(&platform.disk), path: self.node.staging_dir().join(name) }
     }
 }

@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use archive::stage::Meter;
+use archive::Meter;
 use futures_util::FutureExt as _;
 use procedures::OperationError;
 use runtime::observe::codes::{self, Code};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::damage::Markers;
+use archive::erasure::Erasures;
 use archive::history::Histories;
 use archive::{Archive, Error, retention};
 use engine::catalog::HubView;
@@ -20,15 +21,15 @@ use runtime::tasks::Supervisor;
 use tokio::sync::watch;
 
 use super::events::FeedReporter;
-use super::verify::list_archive;
-use super::{BackupService, Selector, is_in_use};
+use super::verify::{Verifier, list_archive};
+use super::{Selector, is_in_use};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Listings per `backup.verify_interval`, and attempts at a failed or first verification.
 const CHECKS_PER_INTERVAL: u32 = 24;
 
 /// What this leader has done for one archive.
-struct Upkeep {
+struct VerifierState {
     feed: FeedReporter,
     /// Exists while there is a health finding.
     finding: Option<BackupReporter>,
@@ -47,18 +48,25 @@ fn distance(one: Timestamp, other: Timestamp) -> Duration {
     one.since(other).max(other.since(one))
 }
 
-impl BackupService {
+impl Verifier {
     /// Lists, verifies and prunes a hub's archive when that is due. Returns why the last verification failed.
-    async fn maintain(&self, hub: &HubView, upkeep: &mut Upkeep) -> Result<Option<String>, OperationError> {
+    async fn maintain(
+        &self,
+        hub: &HubView,
+        state: &mut VerifierState,
+    ) -> Result<Option<String>, OperationError> {
         let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
         let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
         let has_passed = last.as_ref().is_some_and(|it| it.error.is_empty());
         // A time in the future is from a wrong clock, and must not postpone the next verification.
-        let age = distance(self.now(), last.as_ref().map_or(descriptor.started, |it| it.at).into());
+        let age = distance(
+            self.node.time().time_of_day(),
+            last.as_ref().map_or(descriptor.started, |it| it.at).into(),
+        );
         let reported = Markers::load(&archive).await?.pending();
         if age >= if has_passed { every } else { every / CHECKS_PER_INTERVAL } {
-            if let Some((at, cause)) = &upkeep.failed
-                && distance(self.now(), *at) < every / CHECKS_PER_INTERVAL
+            if let Some((at, cause)) = &state.failed
+                && distance(self.node.time().time_of_day(), *at) < every / CHECKS_PER_INTERVAL
             {
                 return Ok(Some(cause.clone()));
             }
@@ -73,29 +81,32 @@ impl BackupService {
                 Ok(_) => last = archive.verification().await?,
                 Err(error @ OperationError::Hub(_)) => return Err(error),
                 Err(error) => {
-                    upkeep.failed = Some((self.now(), error.record()));
+                    state.failed = Some((self.node.time().time_of_day(), error.record()));
                     return Ok(Some(error.record()));
                 }
             }
-        } else if age.min(distance(self.now(), upkeep.listed)) >= every / CHECKS_PER_INTERVAL
-            || !reported.is_subset(&upkeep.reported)
+        } else if age.min(distance(self.node.time().time_of_day(), state.listed))
+            >= every / CHECKS_PER_INTERVAL
+            || !reported.is_subset(&state.reported)
         {
             match Box::pin(list_archive(&archive)).await {
                 Err(error) if error.is_damage() => self.record_verdict(hub, Err(error)).await?,
                 listed => listed?,
             }
-            (upkeep.listed, upkeep.reported) = (self.now(), reported);
+            (state.listed, state.reported) = (self.node.time().time_of_day(), reported);
         }
         let Some(last) = last else { return Ok(None) };
-        if upkeep.pruned != last.at.into()
+        if state.pruned != last.at.into()
             && self.may_prune(&archive).await?
             && let Some(now) = Box::pin(self.retention_time(hub)).await
         {
-            (upkeep.pruned, upkeep.not_pruned) = (last.at.into(), None);
+            (state.pruned, state.not_pruned) = (last.at.into(), None);
             let prune = async {
                 // Without the right to delete, leftover pins would suspend retention before it meets the denial.
                 retention::unpin(&archive, "probe").await?;
                 let keep = self.node.config().faults.retention_time(DAY * hub.backup.keep_days);
+                let horizon = Erasures::load(&archive.bucket, &hub.name).await?.horizon(now);
+                let keep = horizon.map_or(keep, |it| keep.min(now.since(it)));
                 let deleted = retention::prune(&archive, keep, now).await?;
                 archive::skews::prune(&archive).await?;
                 archive::restarts::prune(&archive).await.map(|()| deleted)
@@ -103,7 +114,7 @@ impl BackupService {
             match Box::pin(prune).await {
                 Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),
                 Err(error @ Error::Denied(_)) => {
-                    upkeep.not_pruned = Some(OperationError::from(error).record())
+                    state.not_pruned = Some(OperationError::from(error).record())
                 }
                 Err(error) => {
                     let error = OperationError::from(error);
@@ -118,7 +129,7 @@ impl BackupService {
     async fn retention_time(&self, hub: &HubView) -> Option<Timestamp> {
         let time = self.node.time();
         let trusted = time.trusted()?.min(time.earliest_for_backups(DAY * hub.backup.keep_days));
-        let partitions = self.node.open_hub_of(hub.id)?.maintenance_of_all().await.ok()?;
+        let partitions = self.node.hub_registry().by_id(hub.id)?.maintenance_of_all().await.ok()?;
         Some(partitions.iter().map(|it| Timestamp::from(it.now)).fold(trusted, Ord::min))
     }
 
@@ -131,17 +142,17 @@ impl BackupService {
     }
 
     /// Updates the hub's feed and health.
-    async fn report_upkeep(&self, hub: &str, upkeep: &mut Upkeep, failure: Option<String>) {
+    async fn report_health(&self, hub: &str, state: &mut VerifierState, failure: Option<String>) {
         let failure = failure.map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
-        if let Ok(open) = self.node.hub(hub).await {
-            upkeep.feed.report(&self.node, &open, failure.clone()).await;
+        if let Ok(open) = self.node.hubs().get_or_create(hub).await {
+            state.feed.report(&self.node, &open, failure.clone()).await;
         }
-        let not_pruned = upkeep.not_pruned.clone().map(|cause| (&codes::BACKUP_NOT_PRUNED, cause));
+        let not_pruned = state.not_pruned.clone().map(|cause| (&codes::BACKUP_NOT_PRUNED, cause));
         let Some((code, cause)) = failure.or(not_pruned) else {
-            upkeep.finding = None;
+            state.finding = None;
             return;
         };
-        let finding = upkeep.finding.get_or_insert_with(|| self.node.metrics().backups.reporter(hub));
+        let finding = state.finding.get_or_insert_with(|| self.node.metrics().backups.reporter(hub));
         match (finding.report(None, Some((code, cause.clone()))), code.weight == codes::Weight::Error) {
             (true, true) => tracing::error!(code = code.id, hub, cause, "{}", code.title),
             (true, false) => tracing::warn!(code = code.id, hub, cause, "{}", code.title),
@@ -150,31 +161,31 @@ impl BackupService {
     }
 }
 
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+pub(super) fn spawn(verifier: &Verifier, tasks: &Supervisor) {
     let spec = JobSpec::on_leader("backup verifier").when(is_in_use);
-    spec.spawn(&service.node, tasks, service, |service| Verifier {
-        verifications: service.verifications.subscribe(),
-        service,
+    spec.spawn(verifier.node.jobs(), tasks, verifier, |verifier| Schedule {
+        verifications: verifier.verifications.subscribe(),
+        verifier,
         archives: BTreeMap::new(),
     });
 }
 
-struct Verifier {
-    service: Arc<BackupService>,
+struct Schedule {
+    verifier: Verifier,
     verifications: watch::Receiver<()>,
     /// By archive id.
-    archives: BTreeMap<String, Upkeep>,
+    archives: BTreeMap<String, VerifierState>,
 }
 
-impl Job for Verifier {
+impl Job for Schedule {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let Self { service, verifications, archives } = self;
-            let mut hubs = service.node.catalog().hubs().await?;
+            let Self { verifier, verifications, archives } = self;
+            let mut hubs = verifier.node.catalog().hubs().await?;
             hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
             archives.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
             for hub in &hubs {
-                let upkeep = archives.entry(hub.backup.archive.clone()).or_insert_with(|| Upkeep {
+                let state = archives.entry(hub.backup.archive.clone()).or_insert_with(|| VerifierState {
                     feed: FeedReporter::of_verifier(),
                     finding: None,
                     failed: None,
@@ -183,14 +194,14 @@ impl Job for Verifier {
                     pruned: Timestamp::ZERO,
                     not_pruned: None,
                 });
-                let outcome = Box::pin(service.maintain(hub, upkeep)).await;
+                let outcome = Box::pin(verifier.maintain(hub, state)).await;
                 match outcome {
-                    Ok(failure) => service.report_upkeep(&hub.name, upkeep, failure).await,
+                    Ok(failure) => verifier.report_health(&hub.name, state, failure).await,
                     // The archivers report a store that fails.
                     Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
                 }
             }
-            let config = &service.node.config().backup;
+            let config = &verifier.node.config().backup;
             let pause = (config.interval * HEARTBEAT_INTERVALS).min(config.verify_interval);
             let _either = tokio::time::timeout(pause, verifications.changed()).await;
             Ok(Next::Pause(Duration::ZERO))

@@ -5,18 +5,23 @@ use std::sync::Arc;
 
 use archive::damage::{self, Markers};
 use archive::objects::Descriptor;
-use archive::stage::{Meter, stage_hub};
-use archive::{Archive, Error, Timeline};
+use archive::stage::stage_hub;
+use archive::{Archive, Error, Meter, Timeline};
 use engine::catalog::HubView;
 use engine::catalog::backup::CutPoint;
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::partition::view;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
+use node::Node;
 use procedures::OperationError;
 use runtime::observe::codes;
+use tokio::sync::watch;
 
-use super::{BackupService, RestorePoint, Selector};
+use super::history::HistoryReader;
+use super::publish::Publisher;
+use super::sources::RestorePoints;
+use super::{ObjectStores, RestorePoint, Scratch, Selector};
 
 /// A restore point that was staged and checked.
 #[derive(Debug)]
@@ -28,7 +33,19 @@ pub struct Verified {
     worked_around: Vec<Error>,
 }
 
-impl BackupService {
+/// Verifies backups, on request and on a schedule.
+#[derive(Debug, Clone)]
+pub struct Verifier {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) publisher: Publisher,
+    pub(super) histories: HistoryReader,
+    pub(super) points: RestorePoints,
+    /// Changes when a verification on this node has ended.
+    pub(super) verifications: watch::Sender<()>,
+}
+
+impl Verifier {
     /// Stages a cut and checks checksums, state digests and message cursors.
     ///
     /// Unless a time is given, it also reads everything that the other restore points need. Damage fails it once:
@@ -42,11 +59,12 @@ impl BackupService {
             if selector.at.is_some() {
                 return self.stage_and_check(selector, meter).await;
             }
-            let own = self.node.current_hub(&selector.hub).await.ok().map(|(view, _)| view).filter(|view| {
-                view.backup.is_enabled()
-                    && selector.from.is_none()
-                    && selector.archive.as_ref().is_none_or(|id| *id == view.backup.archive)
-            });
+            let own =
+                self.node.hubs().current(&selector.hub).await.ok().map(|(view, _)| view).filter(|view| {
+                    view.backup.is_enabled()
+                        && selector.from.is_none()
+                        && selector.archive.as_ref().is_none_or(|id| *id == view.backup.archive)
+                });
             let outcome = Box::pin(self.verify_all(selector, own.as_ref(), meter)).await;
             let (view, verdict) = match (&own, &outcome) {
                 (Some(view), Ok(it)) if it.point.archive.id == view.backup.archive => {
@@ -76,8 +94,8 @@ impl BackupService {
             }
             staged => staged,
         };
-        let (mut audited, mut history) = (Ok(()), self.history(selector).await?);
-        let lost = self.find_lost(&mut history).await?;
+        let (mut audited, mut history) = (Ok(()), self.histories.history(selector).await?);
+        let lost = self.histories.find_lost(&mut history).await?;
         for opened in history.archives() {
             let here = staged.as_ref().ok().filter(|it| it.point.archive.id == opened.0.id);
             let id = opened.0.id.clone();
@@ -96,7 +114,7 @@ impl BackupService {
                     drop(
                         self.stores
                             .archive_of(view)?
-                            .record_verification(self.now(), Err(error.record()))
+                            .record_verification(self.node.time().time_of_day(), Err(error.record()))
                             .await,
                     );
                 }
@@ -105,7 +123,7 @@ impl BackupService {
         }
         if let Some(view) = own {
             // Replaces a damaged snapshot of the current catalog. If none is left, the check below fails.
-            drop(Box::pin(self.stores.publish_catalog(Some(&view.backup.url))).await);
+            drop(Box::pin(self.publisher.publish_catalog(Some(&view.backup.url))).await);
         }
         let verified = audited.and(staged)?;
         verified.point.archive.bucket.catalog_at(&verified.point.descriptor.cluster, None).await?;
@@ -114,7 +132,7 @@ impl BackupService {
 
     /// Whether an archive was deleted while it was read.
     async fn has_expired(&self, selector: &Selector, archive: &str) -> bool {
-        let found = self.history(selector).await;
+        let found = self.histories.history(selector).await;
         found.is_ok_and(|it| it.histories.of_archive(archive).is_some_and(|it| it.is_expired(archive)))
     }
 
@@ -146,13 +164,13 @@ impl BackupService {
         verdict: Result<Timestamp, Error>,
     ) -> Result<(), OperationError> {
         if verdict.as_ref().is_err_and(Error::is_damage)
-            && let Ok((_, hub)) = self.node.current_hub(&view.name).await
+            && let Ok((_, hub)) = self.node.hubs().current(&view.name).await
         {
             // If this fails, the leaders find the markers at their next heartbeat.
             drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
         }
         let verdict = verdict.map_err(|error| OperationError::from(error).record());
-        self.stores.archive_of(view)?.record_verification(self.now(), verdict).await?;
+        self.stores.archive_of(view)?.record_verification(self.node.time().time_of_day(), verdict).await?;
         self.verifications.send_replace(());
         Ok(())
     }
@@ -162,7 +180,7 @@ impl BackupService {
         selector: &Selector,
         meter: Arc<Meter>,
     ) -> Result<Verified, OperationError> {
-        let (point, scratch) = (self.restore_point(selector).await?, self.scratch());
+        let (point, scratch) = (self.points.restore_point(selector).await?, Scratch::new(&self.node));
         let (archive, is_audited) = (point.archive.clone(), selector.at.is_none());
         let work = async move || {
             let (paths, mut instances) = (vec![scratch.path.clone(); point.cut.points.len()], 0);

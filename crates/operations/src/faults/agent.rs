@@ -32,7 +32,7 @@ pub(super) enum Call {
     Status,
     Inject(Box<api::Fault>, FaultEffect),
     Stop(u64),
-    /// Stops all faults of a drill. A node of cluster version 5 does not answer it.
+    /// Stops all faults of a drill.
     Abort(DrillAbort),
 }
 
@@ -169,11 +169,11 @@ async fn hold(
     }
     set_active(&node, id, None);
     for replica in paused {
-        Box::pin(node.resume_replica(&replica)).await;
+        Box::pin(node.restarts().resume_replica(&replica)).await;
     }
     if let FaultEffect::Lead { hub, partitions } = effect {
         for partition in partitions {
-            node.hold((HubId(hub), PartitionId(partition)), node.gateway().me(), Duration::ZERO);
+            node.balancer().pin((HubId(hub), PartitionId(partition)), node.gateway().me(), Duration::ZERO);
         }
     }
     metrics.active.get_or_create(&labels).dec();
@@ -196,7 +196,8 @@ async fn apply(
         }
         FaultEffect::Pause { hub, partitions, is_lost } => {
             for partition in partitions {
-                let closed = node.pause_replica((HubId(*hub), PartitionId(*partition)), *is_lost).await;
+                let closed =
+                    node.restarts().pause_replica((HubId(*hub), PartitionId(*partition)), *is_lost).await;
                 paused
                     .push(closed.map_err(|why| {
                         format!("cannot pause its replica of partition {partition}: {why}")
@@ -205,11 +206,11 @@ async fn apply(
         }
         FaultEffect::Lead { hub, partitions } => {
             let groups: Vec<_> = partitions.iter().map(|it| (HubId(*hub), PartitionId(*it))).collect();
-            let moves: Vec<_> = groups.iter().map(|group| node.move_leader(*group, me)).collect();
+            let moves: Vec<_> = groups.iter().map(|group| node.balancer().move_leader(*group, me)).collect();
             if join_all(moves).await.contains(&false) {
                 return Err("its replica did not become the leader in time".to_owned());
             }
-            groups.into_iter().for_each(|group| node.hold(group, me, duration));
+            groups.into_iter().for_each(|group| node.balancer().pin(group, me, duration));
         }
     }
     Ok(())

@@ -32,9 +32,9 @@ const CALLER: &str = "drill_cleanup";
 
 pub(super) fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
     let (node, has_drills) = (stores.node(), |layout: &Layout| layout.cluster_settings.drills_version > 0);
-    JobSpec::on_every_node("drill metrics").when(has_drills).spawn(node, tasks, node, ExportMetrics);
-    JobSpec::on_every_node("drill guard").when(has_drills).spawn(node, tasks, node, Guard);
-    JobSpec::on_leader("drill cleanup").when(has_drills).spawn(node, tasks, stores, Cleanup);
+    JobSpec::on_every_node("drill metrics").when(has_drills).spawn(node.jobs(), tasks, node, ExportMetrics);
+    JobSpec::on_every_node("drill guard").when(has_drills).spawn(node.jobs(), tasks, node, Guard);
+    JobSpec::on_leader("drill cleanup").when(has_drills).spawn(node.jobs(), tasks, stores, Cleanup);
 }
 
 struct ExportMetrics(Arc<Node>);
@@ -69,7 +69,7 @@ impl Job for Cleanup {
 
 async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(), OperationError> {
     let node = stores.node();
-    if drill.is_abandoned(node.now()) {
+    if drill.is_abandoned(node.time().now()) {
         record(node, DrillStep::Abandon(drill.id), CALLER).await?;
     }
     if drill.is_running() {
@@ -79,7 +79,7 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
     let (mut are_hubs_back, mut stopped) = (true, Ok(()));
     for fault in &all.faults {
         if fault.drill == drill.id {
-            if fault.is_active(node.now()) {
+            if fault.is_active(node.time().now()) {
                 stopped = Box::pin(stop(node, fault.id, CALLER)).await.and(stopped);
             }
             are_hubs_back &= Box::pin(failback::advance(node, fault, CALLER)).await?;
@@ -99,15 +99,15 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
     }
     for hub in node.catalog().hubs().await? {
         if drill.owns(&hub) {
-            Box::pin(node.delete_hub(&hub.name, CALLER)).await?;
-            Box::pin(node.remove_hub(&hub.name, CALLER)).await?;
+            Box::pin(node.hub_admin().delete(&hub.name, CALLER)).await?;
+            Box::pin(node.hub_admin().remove(&hub.name, CALLER)).await?;
         }
     }
     if !drill.store.is_empty()
         && !is_folder_in_use(node, drill).await?
         && let Err(error) = stores.empty_location(&drill.store).await
     {
-        if node.now().since(drill.updated.into()) < STORE_WAIT {
+        if node.time().now().since(drill.updated.into()) < STORE_WAIT {
             return Err(error);
         }
         tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");

@@ -60,7 +60,7 @@ fn describe(fault: &Fault, now: Timestamp) -> api::Fault {
 
 /// The replies of all nodes that respond.
 pub(super) async fn broadcast(node: &Node, call: Call) -> BTreeMap<NodeId, Status> {
-    let ids: Vec<NodeId> = node.service_hosts().iter().map(|it| it.id).collect();
+    let ids: Vec<NodeId> = node.layouts().service_hosts().iter().map(|it| it.id).collect();
     let calls: Vec<_> = ids.iter().map(|id| agent::call(node, *id, call.clone())).collect();
     let replies = join_all(calls).await;
     ids.into_iter().zip(replies).filter_map(|(id, reply)| Some((id, reply?))).collect()
@@ -71,9 +71,10 @@ pub async fn list(node: &Node) -> FaultList {
     let (replies, recorded) = tokio::join!(biased; broadcast(node, Call::Status), timeout(CATALOG_WAIT, Box::pin(node.catalog().drills(None))));
     let recorded = recorded.ok().and_then(Result::ok);
     let enforced = replies.values().flat_map(|it| it.active.iter().cloned());
-    let all = recorded.iter().flat_map(|it| &it.faults).map(|it| describe(it, node.now())).chain(enforced);
+    let all =
+        recorded.iter().flat_map(|it| &it.faults).map(|it| describe(it, node.time().now())).chain(enforced);
     let faults: BTreeMap<u64, api::Fault> = all.map(|it| (it.id, it)).collect();
-    let mut hosts = node.service_hosts();
+    let mut hosts = node.layouts().service_hosts();
     hosts.sort_by_key(|it| it.id != node.gateway().me());
     let nodes = hosts.into_iter().map(|host| {
         let reply = replies.get(&host.id);
@@ -98,12 +99,11 @@ pub async fn start(
     by: &str,
 ) -> Result<api::Fault, OperationError> {
     let (node, seconds) = (stores.node(), validate(request).map_err(refused)?);
-    backup::require_cluster_version(node).await?;
     // Read first: the catalog refuses this fault if another starts after this read.
     let records = node.catalog().drills(None).await?;
-    let (mut layout, leases) = (Box::pin(node.layout()).await?, node.catalog().leases().await?);
+    let (mut layout, leases) = (Box::pin(node.layouts().read()).await?, node.catalog().leases().await?);
     if layout.nodes.is_empty() {
-        layout.nodes = node.service_hosts();
+        layout.nodes = node.layouts().service_hosts();
     }
     let mut hosts = BTreeSet::new();
     if let Some(name) = &request.service {
@@ -145,10 +145,10 @@ pub async fn start(
         drill: drill.ok_or_else(|| refused("its drill is not running".to_owned()))?,
         loses_data: request.kind.loses_data(),
         by: by.to_owned(),
-        started: node.now().into(),
+        started: node.time().now().into(),
         ..Fault::default()
     };
-    let described = describe(&fault, node.now());
+    let described = describe(&fault, node.time().now());
     if request.dry_run {
         return Ok(api::Fault { state: FaultState::Planned, ..described });
     }
@@ -215,7 +215,7 @@ async fn check_quorums(
     if node.catalog().upgrades().await?.iter().any(|it| it.is_active()) {
         return Err(not_now("an upgrade is running, and may stop another node at any time".to_owned()));
     }
-    let (mut sets, at) = (node.voter_sets(layout).await, node.now());
+    let (mut sets, at) = (node.inspector().voter_sets(layout).await, node.time().now());
     if let (FaultKind::PauseReplica, Some(hub)) = (request.kind, &request.hub) {
         sets.retain(|it| it.group.starts_with(&format!("partition {hub}/")));
     }
@@ -297,7 +297,7 @@ pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), OperationError> 
     let fault = records.faults.iter().find(|it| it.id == id);
     let fault = fault
         .ok_or_else(|| OperationError::Coded(&codes::FAULT_NOT_FOUND, format!("there is no fault {id}")))?;
-    if !fault.is_active(node.now()) {
+    if !fault.is_active(node.time().now()) {
         return Ok(());
     }
     if !fault.enforcers.iter().all(|it| replies.contains_key(&NodeId(*it))) {

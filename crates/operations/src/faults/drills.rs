@@ -85,7 +85,7 @@ pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Dril
         let why = format!("drill {id} ({kind}, by {by}) is running; wait, or run `outlast drill abort {id}`");
         return if other.hub == hub { Ok(describe(other)) } else { Err(refused(why)) };
     }
-    if let Some(id) = all.faults.iter().find(|it| it.is_active(node.now())).map(|it| it.id) {
+    if let Some(id) = all.faults.iter().find(|it| it.is_active(node.time().now())).map(|it| it.id) {
         return Err(refused(format!("fault {id} is active; wait, or run `outlast fault stop {id}`")));
     }
     let drill = Drill {
@@ -146,7 +146,7 @@ async fn abort(node: &Node, abort: DrillAbort) -> Result<(), OperationError> {
         }
     };
     timeout(RECONNECT_WAIT, recorded).await.map_err(|_| {
-        let reached = node.service_hosts().into_iter().filter(|it| replies.contains_key(&it.id));
+        let reached = node.layouts().service_hosts().into_iter().filter(|it| replies.contains_key(&it.id));
         let why = format!(
             "drill {} has no fault left on {}, but the catalog is still unreachable from here; if other nodes are running, repeat the abort through one of them",
             abort.drill,

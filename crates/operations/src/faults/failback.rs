@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use engine::catalog::drills::{Fault, is_scratch_name};
-use engine::catalog::{Command, LeaseCause, LeaseChange, MoveLease, Party};
+use engine::catalog::{Command, LeaseChange, LeaseOwner, MoveLease};
 use engine::id::NodeId;
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
 use node::Node;
 use node::catalog::access::audited;
@@ -21,10 +22,12 @@ const MOVE_SECONDS_MAX: u32 = 30;
 
 /// Starts the handovers that are possible now. Returns whether nothing is left to wait for.
 pub(super) async fn advance(node: &Node, fault: &Fault, by: &str) -> Result<bool, OperationError> {
-    if fault.kind != api::FaultKind::RestartNode.as_str() || node.now().since(fault.ends()) > READY_WAIT {
+    if fault.kind != api::FaultKind::RestartNode.as_str()
+        || node.time().now().since(fault.ends()) > READY_WAIT
+    {
         return Ok(true);
     }
-    let layout = Box::pin(node.layout()).await?;
+    let layout = Box::pin(node.layouts().read()).await?;
     let targets = Vec::from_iter(fault.impaired.iter().filter_map(|it| layout.node(NodeId(*it))));
     // Until the targets are back, a hub may still fail over.
     let mut is_done = targets.iter().all(|it| !layout.absent.is_silent(it.id));
@@ -45,7 +48,7 @@ pub(super) async fn advance(node: &Node, fault: &Fault, by: &str) -> Result<bool
             };
             if Box::pin(is_ready(node, &hub.name, home)).await? {
                 // The next round sees whether it was refused.
-                node.change_lease(audited(by, Command::MoveLease(command))).await?;
+                node.catalog().change_lease(audited(by, Command::MoveLease(command))).await?;
             }
         }
     }
@@ -63,17 +66,17 @@ fn home_site(changes: &[LeaseChange], start: Timestamp) -> Option<&str> {
 
 /// Whether the hub would run at `site` at least as well as where it is.
 async fn is_ready(node: &Node, name: &str, site: &str) -> Result<bool, OperationError> {
-    let Some(status) = node.read_lease_status(name).await? else { return Ok(false) };
-    let party = Party { site, app: &status.lease.app };
+    let Some(status) = node.leases().status(name).await? else { return Ok(false) };
+    let party = LeaseOwner { site, app: &status.lease.app };
     let mut found = handover::check_site_eligible(&status, party);
     if !found.blockers.is_empty() {
         return Ok(false);
     }
-    let hub = node.known_hub(name).await?;
+    let hub = node.hubs().get(name).await?;
     let (here, mut there) = tokio::join!(
         biased;
-        node.handover_preflight(&hub, &status.layout, status.lease.party()),
-        node.handover_preflight(&hub, &status.layout, party)
+        node.leases().handover_preflight(&hub, &status.layout, status.lease.lease_owner()),
+        node.leases().handover_preflight(&hub, &status.layout, party)
     );
     there.untaken.retain(|it| !here.untaken.contains(it));
     handover::check_partitions(&there, site, &mut found);
@@ -82,7 +85,7 @@ async fn is_ready(node: &Node, name: &str, site: &str) -> Result<bool, Operation
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::LeaseCause::{Expired, Failover, HandOver};
+    use engine::partition::feed::command::LeaseCause::{Expired, Failover, HandOver};
 
     use super::*;
 

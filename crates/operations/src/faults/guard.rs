@@ -48,7 +48,7 @@ impl Job for Guard {
 
 fn due_abort(node: &Node) -> Option<DrillAbort> {
     let drill = node.faults.active().values().find_map(|it| it.fault.drill)?;
-    let (lost, layout) = (node.lost_quorums(), node.catalog().cached());
+    let (lost, layout) = (node.outage_detector().lost_quorums(), node.catalog().cached());
     let is_lost = |id| lost.keys().any(|(hub, _)| *hub == id);
     let what = match layout.hubs.iter().find(|it| is_lost(it.id) && !is_scratch_name(&it.name)) {
         Some(hub) => format!("task hub {}", hub.name),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::{SCHEMA, ServiceInstance, ServiceLogLine, ServiceLogQuery, ServiceLogs};
 use engine::catalog::NodeView;
 use engine::catalog::services::Service;
+use engine::catalog::services::placement::{Host, HostState};
 use engine::id::NodeId;
 use futures_util::future::join_all;
 use node::Node;
@@ -104,6 +105,17 @@ impl SurveyedHost {
         service.upgrading && service.version_on(self.view.id).is_some()
     }
 
+    /// The node as a candidate for a service, given its `state` without regard to that service.
+    pub(super) fn candidate(&self, service: &Service, all: &[Service], state: HostState) -> Host<'_> {
+        let state = match state {
+            _ if self.shortage(service, all).is_some() => HostState::Unavailable,
+            HostState::Available if self.failure(service).is_some() => HostState::Failing,
+            state => state,
+        };
+        let load = all.iter().filter(|it| it.version_on(self.view.id).is_some()).count();
+        Host { node: &self.view, state, load }
+    }
+
     /// Why the service keeps failing on this node, if that is a reason to avoid it.
     pub(super) fn failure(&self, service: &Service) -> Option<&str> {
         let failing = self.report.as_ref()?.failing.get(&service.name)?;
@@ -148,12 +160,13 @@ pub(super) async fn survey(node: &Node) -> Vec<SurveyedHost> {
     let submit = |view: NodeView| async move {
         SurveyedHost { report: call(node, view.id, Call::Report).await, view }
     };
-    join_all(node.service_hosts().into_iter().map(submit)).await
+    join_all(node.layouts().service_hosts().into_iter().map(submit)).await
 }
 
 /// Whether one of the sockets is a worker's connection to any node.
 pub(super) async fn has_worker(node: &Node, sockets: Vec<Socket>) -> bool {
     let calls: Vec<_> = node
+        .layouts()
         .service_hosts()
         .iter()
         .map(|it| call::<bool>(node, it.id, Call::HasWorker(sockets.clone())))
@@ -198,7 +211,7 @@ pub async fn logs(
     let mut offsets = parse_cursor(query.cursor.as_deref().unwrap_or_default()).ok_or_else(invalid)?;
     let hosts = match &query.node {
         Some(name) => vec![find_host(node, name)?],
-        None => node.service_hosts(),
+        None => node.layouts().service_hosts(),
     };
     let mut calls = Vec::new();
     for host in &hosts {

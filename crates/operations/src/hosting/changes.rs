@@ -2,7 +2,7 @@
 
 use api::{NewService, PlannedChange, ServiceScale, ServiceSpec, Specification};
 use engine::catalog::services::placement::exclusion;
-use engine::catalog::services::{ChangeService, SERVICES_MAX, SERVICES_SINCE, Service, ServiceAction};
+use engine::catalog::services::{ChangeService, SERVICES_MAX, Service, ServiceAction};
 use engine::catalog::{Command, Refusal, Reply};
 use node::catalog::access::{audited, barred};
 use node::{HUB_DEFAULT, Node};
@@ -76,7 +76,7 @@ pub async fn delete(node: &Node, name: &str, purge: bool, by: &str) -> Result<Se
     check(std::slice::from_ref(&service), &command)?;
     commit(node, command, by).await?;
     service.assignments.clear();
-    service.deleted.get_or_insert(node.now().into());
+    service.deleted.get_or_insert(node.time().now().into());
     Ok(service)
 }
 
@@ -152,7 +152,7 @@ fn difference(
 
 fn matches_no_node(node: &Node, command: &ChangeService) -> bool {
     let placed = Service { labels: command.labels.clone(), ..Service::default() };
-    node.service_hosts().iter().all(|it| exclusion(&placed, it).is_some())
+    node.layouts().service_hosts().iter().all(|it| exclusion(&placed, it).is_some())
 }
 
 fn danger(node: &Node, command: &ChangeService) -> Option<&'static str> {
@@ -206,9 +206,6 @@ async fn check_hub(
 }
 
 async fn check_hosting_enabled(node: &Node) -> Result<(), OperationError> {
-    if !node.catalog().has_cluster_version(SERVICES_SINCE).await? {
-        return Err(refused(Refusal::NodesOlder));
-    }
     if node.config().hosting.enabled
         || survey(node).await.iter().any(|host| host.report.as_ref().is_some_and(|it| it.enabled))
     {

@@ -6,20 +6,20 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use node::cluster::OnDisk;
+use node::catalog::catalog_cache::CacheFileState;
 use node::jobs::{Job, JobError, Next};
 
 use super::agent::{Agent, log_file};
 
 pub(super) struct Follower {
     agent: Arc<Agent>,
-    cache: OnDisk,
+    cache: CacheFileState,
     has_read: bool,
 }
 
 impl Follower {
     pub(super) fn new(agent: Arc<Agent>) -> Self {
-        Self { agent, cache: OnDisk::default(), has_read: false }
+        Self { agent, cache: CacheFileState::default(), has_read: false }
     }
 }
 
@@ -28,11 +28,11 @@ impl Job for Follower {
         Box::pin(async {
             let (node, catalog) = (&self.agent.node, self.agent.node.catalog());
             if !self.has_read && catalog.cached().is_kept {
-                self.agent.reconcile(&node.cached_services());
+                self.agent.reconcile(&node.catalog().cached_services());
             }
             let services = catalog.unless_older(catalog.services()).await?;
             self.has_read = true;
-            node.cache_services(&mut self.cache, &services);
+            node.catalog().cache_services(&mut self.cache, &services);
             self.agent.reconcile(&services);
             log_file::prune(node.config(), &services)?;
             Ok(Next::Idle)

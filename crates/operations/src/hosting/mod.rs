@@ -46,13 +46,13 @@ pub fn spawn(agent: &Arc<Agent>, tasks: &Supervisor) {
     tasks.spawn("service calls", agent, |agent, _| async move { calls::serve(&agent).await });
     tasks.spawn("service cleanup", agent, Agent::keep_cleaning);
     JobSpec::on_every_node("service assignments").when(has_services).spawn(
-        node,
+        node.jobs(),
         tasks,
         agent,
         follower::Follower::new,
     );
     JobSpec::on_leader("service scheduler").when(has_services).spawn(
-        node,
+        node.jobs(),
         tasks,
         node,
         scheduler::Scheduling::new,

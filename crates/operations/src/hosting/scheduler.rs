@@ -120,16 +120,9 @@ impl Scheduler {
         // Each service sees the ports and memory that earlier ones took in this round.
         let (mut planned, mut commands) = (services.to_vec(), Vec::new());
         for (index, service) in services.iter().enumerate() {
-            let mut hosts = Vec::new();
-            for host in surveyed {
-                let state = match self.state(host, replace_after) {
-                    _ if host.shortage(service, &planned).is_some() => HostState::Unavailable,
-                    HostState::Available if host.failure(service).is_some() => HostState::Failing,
-                    state => state,
-                };
-                let load = planned.iter().filter(|it| it.version_on(host.view.id).is_some()).count();
-                hosts.push(Host { node: &host.view, state, load });
-            }
+            let hosts =
+                surveyed.iter().map(|it| it.candidate(service, &planned, self.state(it, replace_after)));
+            let hosts: Vec<Host<'_>> = hosts.collect();
             let nodes = next_assignment(service, &hosts, &dependable_nodes(service, surveyed), restarting);
             if nodes.iter().eq(service.assignments.iter().map(|it| &it.node)) {
                 continue;

@@ -47,7 +47,7 @@ pub async fn find(node: &Node, name: &str) -> Result<Service, OperationError> {
 
 /// A node by id or name, without the catalog.
 pub fn find_host(node: &Node, name: &str) -> Result<NodeView, AdminError> {
-    find_node(&Layout { nodes: node.service_hosts(), ..Layout::default() }, name).cloned()
+    find_node(&Layout { nodes: node.layouts().service_hosts(), ..Layout::default() }, name).cloned()
 }
 
 /// The state of each of a service's assignments. Failures omit the process's output, so they can be stored.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{ServiceInstance, ServiceInstanceState};
 use control::availability::{Availability, InstanceSet, Waivers};
 use engine::catalog::services::Service;
-use engine::catalog::services::placement::exclusion;
+use engine::catalog::services::placement::{HostState, choose, exclusion};
 use engine::catalog::{NodeState, NodeView};
 use engine::id::NodeId;
 use node::Node;
@@ -42,6 +42,7 @@ pub(super) fn dependable_nodes(service: &Service, hosts: &[SurveyedHost]) -> BTr
 }
 
 /// The reports of all nodes at one time.
+#[derive(Default)]
 pub(crate) struct Hosts(Vec<SurveyedHost>);
 
 impl Hosts {
@@ -100,6 +101,22 @@ impl Hosts {
     pub(crate) fn instance_set(&self, service: &Service) -> InstanceSet {
         let size = usize::try_from(service.instances).unwrap_or(usize::MAX).min(service.assignments.len());
         InstanceSet { service: service.name.clone(), size, ready: ready_nodes(service, &self.0) }
+    }
+
+    /// The nodes that would receive an instance of a service after these nodes are lost.
+    pub(crate) fn successors(
+        &self,
+        service: &Service,
+        all: &[Service],
+        lost: &BTreeSet<NodeId>,
+    ) -> Vec<&NodeView> {
+        let candidates = self.0.iter().map(|host| {
+            let is_up = !lost.contains(&host.view.id) && host.report.as_ref().is_some_and(|it| it.enabled);
+            host.candidate(service, all, if is_up { HostState::Available } else { HostState::Unavailable })
+        });
+        let chosen = choose(service, &candidates.collect::<Vec<_>>());
+        let views = self.0.iter().map(|host| &host.view);
+        views.filter(|it| chosen.contains(&it.id.0) && service.version_on(it.id).is_none()).collect()
     }
 
     /// The responding nodes that may run a service.

@@ -59,7 +59,7 @@ pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
     };
     let spec = JobSpec::on_every_node("cluster recovery announcer")
         .when(|it| is_in_use(it) || it.hubs.iter().any(|hub| hub.backup.is_enabled()));
-    spec.spawn(node, tasks, &announcer, std::convert::identity);
+    spec.spawn(node.jobs(), tasks, &announcer, std::convert::identity);
 }
 
 #[derive(Clone)]

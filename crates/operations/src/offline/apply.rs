@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use control::Layout;
 use control::replicas::place_of;
-use engine::catalog::{CATALOG, CLUSTER_VERSION};
+use engine::catalog::CATALOG;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::Position;
 use node::catalog::catalog_cache::{CREDENTIALS_FILE, LAYOUT_FILE};
@@ -106,8 +107,12 @@ pub fn apply(platform: &Platform, path: &Path, plan: &Plan, announce: &dyn Fn(&s
     announce("expelling the dead nodes");
     installer.replace_cluster_files()?;
     if let Some(ca) = &plan.new_ca {
-        announce("installing the new CA");
-        dir.identity().retire(&DataDir { path: &path.join(plan.quarantine()), ..dir }.identity())?;
+        if plan.summary.replaces_ca {
+            announce("installing the new CA");
+            dir.identity().retire(&DataDir { path: &path.join(plan.quarantine()), ..dir }.identity())?;
+        } else {
+            announce("installing the CA from the backup");
+        }
         let key = if installer.founded().is_some() { Key::Kept } else { Key::Forgotten };
         ca_rotation::take(&dir.identity(), ca, key, platform.clock.wall())?;
     }

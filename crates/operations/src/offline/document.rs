@@ -32,7 +32,8 @@ pub(super) fn hash(value: &Value) -> String {
 }
 
 pub(super) fn encode(kind: &str, content: &impl Serialize) -> String {
-    let mut file = json!({ "checksum": null, "edition": engine::catalog::CLUSTER_VERSION, kind: content });
+    let mut file =
+        json!({ "checksum": null, "edition": engine::cluster_version::CLUSTER_VERSION, kind: content });
     file["checksum"] = hash(&file).into();
     format!("{file:#}\n")
 }
@@ -47,7 +48,7 @@ pub(super) fn decode<T: DeserializeOwned>(kind: &str, bytes: &[u8]) -> Result<T,
     if file["checksum"].take() != hash(&file) {
         return Err(invalid(format!("the {kind} was edited or damaged: its checksum does not match")));
     }
-    if file["edition"] != engine::catalog::CLUSTER_VERSION {
+    if file["edition"] != engine::cluster_version::CLUSTER_VERSION {
         return Err(invalid(format!(
             "the {kind} is from a release with cluster version {}",
             file["edition"]

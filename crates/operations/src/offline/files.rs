@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use archive::objects::ClusterRecovery;
-use node::catalog::catalog_cache::replace;
+use node::system::files::replace;
 use peers::Refusal;
 use peers::identity::files::Files;
 use platform::{Disk, Lock, LockError, Mode};

@@ -8,16 +8,17 @@ use archive::objects::ClusterRecovery;
 use archive::stage::StagedTable;
 use control::Layout;
 use control::replicas::place_of;
-use engine::catalog::{CATALOG, CLUSTER_VERSION};
+use engine::catalog::CATALOG;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::command::{Command, Entry};
 use engine::recovery::{Condition, Evidence, Position};
 use engine::serving::Group;
 use node::catalog::catalog_cache::{CREDENTIALS_FILE, CacheFile, LAYOUT_FILE};
-use node::cluster::lineages;
 use node::doctor::OverlayDisk;
+use node::node_lease::lineages;
 use node::replicas::seal_files::SealFiles;
-use node::{meet_damage, tables_file, take_replaced};
+use node::{salvage_wal, tables_file, take_replaced};
 use partition::evidence;
 use peers::Refusal;
 use peers::identity::files::NodeRecord;
@@ -170,7 +171,7 @@ pub(super) fn open_wal(
     let log = dir.path.join("log");
     storage::log::check_cluster_version(&**dir.disk, &log, CLUSTER_VERSION)?;
     let (mut wal, mut found) = Wal::open(Arc::clone(dir.disk), &log, options)?;
-    meet_damage(&mut wal, &mut found, true).map_err(|error| Refusal::new(error.code(), error.to_string()))?;
+    salvage_wal(&mut wal, &mut found, true).map_err(|error| Refusal::new(error.code(), error.to_string()))?;
     Ok((wal, found))
 }
 

@@ -1,8 +1,8 @@
 //! Builds the most recent view of the lost catalog: its best replica, plus what the survivors have cached.
 
 use control::Layout;
+use engine::catalog::force_new_cluster::{self, CachedLayout, StoredReplicas};
 use engine::catalog::recovery::Selection;
-use engine::catalog::refound::{self, CachedLayout, StoredReplicas};
 use engine::catalog::{CATALOG, ReplicaView};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::recovery::{self, Decision, Loss, Survivors};
@@ -17,7 +17,7 @@ use super::{GroupOutcome, Report};
 const GROUP: Group = (CATALOG, PartitionId(0));
 
 /// What is known of the cluster before its dead nodes are expelled.
-pub(super) struct Merged {
+pub(super) struct MergedLayout {
     pub layout: Layout,
     /// The catalog's highest known lineage.
     pub lineage: Lineage,
@@ -48,7 +48,7 @@ fn left_behind(reports: &[Report]) -> Vec<u64> {
     reports.iter().filter(lacks_plan).map(|it| it.node).filter(|node| last.survivors.contains(node)).collect()
 }
 
-impl Merged {
+impl MergedLayout {
     pub(super) fn of(reports: &[Report]) -> Result<(Catalog, Self), Refusal> {
         let left_behind = left_behind(reports);
         let informed = || reports.iter().filter(|it| !left_behind.contains(&it.node));
@@ -80,14 +80,12 @@ impl Merged {
                 placements,
             },
         ));
-        let mut changes = catalog.run(|rows| refound::merge(rows, &caches, &stored))?;
+        let mut changes = catalog.run(|rows| force_new_cluster::merge(rows, &caches, &stored))?;
         let credentials = informed().filter_map(|it| it.credentials.clone()?.0.credentials());
         if let Some((received_at, cached)) = credentials.max_by_key(|(received_at, _)| *received_at) {
-            changes.extend(
-                catalog.run(|rows| {
-                    refound::merge_credentials(rows, &cached, Timestamp::ZERO.plus(received_at))
-                })?,
-            );
+            changes.extend(catalog.run(|rows| {
+                force_new_cluster::merge_credentials(rows, &cached, Timestamp::ZERO.plus(received_at))
+            })?);
         }
         let layout = catalog.layout()?;
         let seeds = layout.placement(GROUP.0, GROUP.1).map_or(&[][..], |it| &it.replicas);

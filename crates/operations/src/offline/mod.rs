@@ -7,9 +7,11 @@
 pub mod announce;
 mod apply;
 mod catalog;
+mod diagnosis;
 mod document;
 mod files;
 mod inspection;
+mod lost_cluster;
 mod merged;
 mod partitions;
 mod planner;
@@ -19,6 +21,8 @@ mod roster;
 mod tests;
 
 pub use apply::{Progress, apply, check};
+pub use diagnosis::Inquiry;
 pub use inspection::{ReplicaSummary, Report, inspect};
+pub use lost_cluster::LostCluster;
 pub use planner::{Encryption, Request, plan};
 pub use recovery_plan::{DeadNode, GroupOutcome, Plan, Summary};

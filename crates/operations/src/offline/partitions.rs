@@ -2,8 +2,8 @@
 
 use control::Layout;
 use engine::catalog::HubView;
+use engine::catalog::force_new_cluster::LINEAGE_LEAP;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, Selection};
-use engine::catalog::refound::LINEAGE_LEAP;
 use engine::id::NodeId;
 use engine::recovery::{self, Evidence, Loss, Survivors};
 use engine::serving::{Group, Lineages};

@@ -6,11 +6,10 @@ use std::time::Duration;
 use archive::objects::ClusterRecovery;
 use control::Layout;
 use engine::catalog::backup::TAKEOVER_SINCE;
-use engine::catalog::recovery::{Founded, RecoveryJob, Trigger, recoveries};
-use engine::catalog::refound::{self, LINEAGE_LEAP, Refounding};
-use engine::catalog::{
-    self, AdminOp, CATALOG, CLUSTER_VERSION, Command, Lease, NodeState, NodeView, RecordAuditEvent,
-};
+use engine::catalog::force_new_cluster::{self, LINEAGE_LEAP, NewClusterPlan};
+use engine::catalog::recovery::{LineageStart, RecoveryJob, Trigger, recoveries};
+use engine::catalog::{self, AdminOp, CATALOG, Command, Lease, NodeState, NodeView, RecordAuditEvent};
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{LogId, NodeId};
 use engine::recovery::Loss;
 use engine::time::Timestamp;
@@ -19,12 +18,13 @@ use node::catalog::access::audited;
 use node::catalog::catalog_cache::CacheFile;
 use partition::messages::QueryResult;
 use peers::Refusal;
-use peers::identity::{ClusterId, ca_rotation};
+use peers::credentials::ClusterId;
+use peers::identity::ca_rotation;
 use runtime::observe::{codes, rfc3339};
 
 use super::catalog::{Catalog, unusable};
 use super::document::Binary;
-use super::merged::Merged;
+use super::merged::MergedLayout;
 use super::partitions::{JobPlanner, outcome};
 use super::{DeadNode, Plan, Report, Summary, roster};
 
@@ -60,7 +60,7 @@ pub enum Encryption {
 /// Plans a recovery from the reports of all survivors. Touches neither disk nor network.
 pub fn plan(reports: &[Report], request: &Request, platform: &Platform) -> Result<Plan, Refusal> {
     let cluster = roster::cluster(reports)?;
-    let (mut catalog, old) = Merged::of(reports)?;
+    let (mut catalog, old) = MergedLayout::of(reports)?;
     if old.has_quorum {
         let names = Vec::from_iter(reports.iter().map(|it| it.name.as_str())).join(", ");
         return Err(Refusal::new(
@@ -100,7 +100,7 @@ struct Planner<'a> {
     cluster: ClusterId,
     reports: &'a [Report],
     request: &'a Request,
-    old: &'a Merged,
+    old: &'a MergedLayout,
     dead: Vec<DeadNode>,
     founder: &'a NodeView,
 }
@@ -137,7 +137,7 @@ impl Planner<'_> {
             accept_single_copy: self.request.accept_single_copy,
             ..RecoveryJob::default()
         };
-        let Merged { layout, fences, .. } = self.old;
+        let MergedLayout { layout, fences, .. } = self.old;
         let planner =
             JobPlanner { reports: self.reports, layout, fences, earlier, founder: self.founder.id, template };
         let hubs = layout.hubs.iter().filter(|hub| !self.request.abandon.contains(&hub.name));
@@ -152,10 +152,10 @@ impl Planner<'_> {
         u32::try_from(position.term).map_err(|_| unusable(format!("Raft term {term} is too high")))?;
         let replicas = self.reports.iter().flat_map(|it| &it.replicas);
         let leases: BTreeSet<_> = replicas.filter_map(|it| Some((it.group().0, it.lease.clone()?))).collect();
-        let refounding = Refounding {
+        let new_cluster = NewClusterPlan {
             plan: &self.id,
             founder: self.founder,
-            founded: Founded { lineage: self.lineage(), index: position.index },
+            founded: LineageStart { lineage: self.lineage(), index: position.index },
             survivors: self.survivors().into_iter().map(NodeId).collect(),
             stored: &self.old.stored,
             fences: &self.old.fences,
@@ -163,7 +163,7 @@ impl Planner<'_> {
             leases: leases.into_iter().collect(),
             abandoned: &self.request.abandon,
         };
-        catalog.run(|rows| refound::found(rows, &refounding))?;
+        catalog.run(|rows| force_new_cluster::found(rows, &new_cluster))?;
         let event = |operation: AdminOp, on: &str, detail: &str| {
             let (verb, on, detail) =
                 (operation.rules().verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
@@ -258,7 +258,7 @@ impl Planner<'_> {
     }
 
     fn warnings(&self, new: &Layout, jobs: &[RecoveryJob], leases: &[Lease]) -> Vec<String> {
-        let (version, founder) = (self.old.layout.cluster_settings.cluster_version(), &self.founder.name);
+        let version = self.old.layout.cluster_settings.cluster_version();
         let mut warnings = Vec::new();
         let mut warn = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn(
@@ -278,12 +278,6 @@ impl Planner<'_> {
             version < CLUSTER_VERSION,
             &format!(
                 "the cluster version rises from {version} to {CLUSTER_VERSION}, which ends rollback to the previous release"
-            ),
-        );
-        warn(
-            self.replaces_ca(),
-            &format!(
-                "the survivors have no usable CA key: they get a new CA, whose key stays on {founder}, and all join tokens end"
             ),
         );
         warn(

@@ -3,23 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use archive::identity::{NodeIdentity, authority};
 use archive::objects::ClusterRecovery;
 use engine::id::NodeId;
 use engine::recovery::Position;
 use futures_util::future::BoxFuture;
 use node::catalog::catalog_cache::CacheFile;
 use peers::Refusal;
-use peers::identity::{ClusterId, Fingerprint};
+use peers::credentials::certificate;
+use peers::credentials::{ClusterId, Fingerprint};
 use peers::net::{Connector, probe};
 use platform::{Clock, Disk};
+use procedures::LOCATION_WAIT;
 use runtime::config;
 use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::catalog::{Catalog, CatalogCopy};
 use super::document::{self, Binary};
 use crate::backup::offline_bucket;
-use crate::recovery::Recovered;
+use crate::recovery::RecoveredCatalog;
 
 /// A recovery of one cluster. It contains the catalog's secrets, and possibly a new CA key.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -115,7 +119,7 @@ impl Plan {
         format!("quarantine/cluster-recovery-{}", self.summary.id)
     }
 
-    /// Reads the backup stores, and adds what the survivors have missed to the summary.
+    /// Reads the backup stores, adds what the survivors have missed to the summary, and takes a lost CA key from them.
     pub fn compare_with_stores<'a>(
         &'a mut self,
         config: &'a config::Backup,
@@ -124,13 +128,44 @@ impl Plan {
         Box::pin(async move {
             let recovered = self.recovered_catalog()?;
             self.summary.missed = recovered.missed(&|url| offline_bucket(url, config, disk)).await;
+            let urls: BTreeSet<_> =
+                recovered.hubs.iter().filter(|it| it.backup.is_enabled()).map(|it| &it.backup.url).collect();
+            for url in urls {
+                // The comparison has reported a store that cannot be read.
+                if let Ok(bucket) = offline_bucket(url, config, disk)
+                    && self.summary.replaces_ca
+                    && let Ok(Ok(nodes)) =
+                        timeout(LOCATION_WAIT, bucket.identities(&recovered.backups.cluster)).await
+                {
+                    self.keep_ca(&nodes);
+                }
+            }
+            if self.summary.replaces_ca {
+                let founder = &self.summary.founder;
+                self.summary.warnings.push(format!(
+                    "neither the survivors nor an encrypted backup has the CA key: they get a new CA, whose key stays on \
+                     {founder}. All join tokens end, and clients must also trust the new ca.pem before they use a new node"
+                ));
+            }
             Ok(())
         })
     }
 
-    fn recovered_catalog(&self) -> Result<Recovered, Refusal> {
+    /// Installs the backup's CA instead of a new one, if it is the one that all survivors trust.
+    fn keep_ca(&mut self, nodes: &[NodeIdentity]) {
+        let Some(NodeIdentity { ca, ca_key, .. }) = authority(nodes) else { return };
+        let fingerprint = certificate("the CA", ca).map(|it| hex::encode(Fingerprint::of(&it).0));
+        if fingerprint.is_ok_and(|it| self.old_cas.iter().eq([&it])) {
+            (self.new_ca, self.summary.replaces_ca) = (Some(format!("{ca}{ca_key}")), false);
+            self.summary
+                .merged
+                .push(format!("the CA key comes from the backup, and stays on {}", self.summary.founder));
+        }
+    }
+
+    fn recovered_catalog(&self) -> Result<RecoveredCatalog, Refusal> {
         let mut catalog = Catalog::load(&self.catalog.0)?;
-        Ok(Recovered {
+        Ok(RecoveredCatalog {
             plan: self.summary.id.clone(),
             at: self.receipt.0.at.into(),
             audit_number: self.receipt.0.audit_number,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use control::Layout;
 use engine::id::NodeId;
 use peers::Refusal;
-use peers::identity::ClusterId;
+use peers::credentials::ClusterId;
 use runtime::observe::codes;
 
 use super::{DeadNode, Report};

@@ -4,7 +4,6 @@
 //! cluster version, never accepts a single copy, and waits for a backup store that may hold later writes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::RecoverRequest;
@@ -20,7 +19,7 @@ use runtime::tasks::Supervisor;
 use super::decision::{decision, record};
 use super::plan::plan_for;
 use super::{handler, missed, start, volatile};
-use crate::backup::ObjectStores;
+use crate::backup::{JobHost, ObjectStores};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The caller's name in receipts and audit events.
@@ -35,13 +34,13 @@ fn has_policy(hub: &HubView) -> bool {
 }
 
 /// The job sends no request while no hub has a policy.
-pub(super) fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
+pub(super) fn spawn(host: &JobHost, tasks: &Supervisor) {
     let spec = JobSpec::on_leader("recovery policies").when(|it| it.hubs.iter().any(has_policy));
-    spec.spawn(stores.node(), tasks, stores, |stores| Policies { stores, logged: BTreeMap::new() });
+    spec.spawn(host.node.jobs(), tasks, host, |host| Policies { host, logged: BTreeMap::new() });
 }
 
 struct Policies {
-    stores: Arc<ObjectStores>,
+    host: JobHost,
     /// The last error of each hub, so that it is logged once.
     logged: BTreeMap<HubId, String>,
 }
@@ -49,16 +48,16 @@ struct Policies {
 impl Job for Policies {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let (stores, node) = (&self.stores, self.stores.node());
+            let (host, node) = (&self.host, &self.host.node);
             if node.catalog().cached().cluster_settings.recovery_version == 0
-                && node.lost_quorums().is_empty()
+                && node.outage_detector().lost_quorums().is_empty()
             {
                 return Ok(Next::Pause(POLL_EVERY));
             }
             // Not the cached layout: an operator may have just withdrawn the policy.
             let (jobs, mut hubs) = (node.catalog().recoveries().await?, node.catalog().hubs().await?);
             hubs.retain(|hub| has_policy(hub) && hub.deleted.is_none());
-            let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(stores, hub, &jobs))).collect();
+            let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(host, hub, &jobs))).collect();
             for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
                 let error = outcome.err().map(|it| it.to_string()).unwrap_or_default();
                 if self.logged.insert(hub.id, error.clone()).as_ref() != Some(&error) && !error.is_empty() {
@@ -75,43 +74,39 @@ impl Job for Policies {
     }
 }
 
-async fn apply_policy(
-    stores: &Arc<ObjectStores>,
-    hub: &HubView,
-    jobs: &[RecoveryJob],
-) -> Result<(), OperationError> {
+async fn apply_policy(host: &JobHost, hub: &HubView, jobs: &[RecoveryJob]) -> Result<(), OperationError> {
     let founding = jobs.iter().find(|job| job.hub == hub.id.0 && job.is_founding());
     for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
         if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_none() {
-            Box::pin(resolve(stores, hub, job)).await?;
+            Box::pin(resolve(&host.stores, hub, job)).await?;
         }
     }
-    let mut lost = stores.node().lost_quorums();
+    let mut lost = host.node.outage_detector().lost_quorums();
     lost.retain(|(id, _), _| *id == hub.id);
     let partitions: BTreeSet<u32> = lost.keys().map(|(_, partition)| partition.0).collect();
     let wait = hub.recovery.as_ref().and_then(|it| it.quorum_loss_wait).filter(|_| founding.is_none());
     // One plan covers all of them, so the latest loss counts.
     let due = lost.values().max().zip(wait).map(|(since, wait)| since.plus(Duration::from_secs(wait.into())));
-    if due.is_some_and(|due| due <= stores.node().now()) {
-        return recover(stores, hub, Vec::from_iter(partitions), CALLER).await;
+    if due.is_some_and(|due| due <= host.node.time().now()) {
+        return recover(host, hub, Vec::from_iter(partitions), CALLER).await;
     }
     if hub.volatile
-        && let Some(due) = Box::pin(volatile::due_partitions(stores.node(), hub, partitions, founding)).await
+        && let Some(due) = Box::pin(volatile::due_partitions(&host.node, hub, partitions, founding)).await
     {
-        return recover(stores, hub, due, VOLATILE_CALLER).await;
+        return recover(host, hub, due, VOLATILE_CALLER).await;
     }
     Ok(())
 }
 
 async fn recover(
-    stores: &Arc<ObjectStores>,
+    host: &JobHost,
     hub: &HubView,
     partitions: Vec<u32>,
     by: &str,
 ) -> Result<(), OperationError> {
     let request = RecoverRequest { partitions, ..RecoverRequest::default() };
-    let plan = plan_for(Trigger::Automatic, stores, &request, &hub.name).await?;
-    Box::pin(start(stores.node(), &plan, by)).await.map(drop)
+    let plan = plan_for(Trigger::Automatic, host, &request, &hub.name).await?;
+    Box::pin(start(&host.node, &plan, by)).await.map(drop)
 }
 
 async fn resolve(stores: &ObjectStores, hub: &HubView, job: &RecoveryJob) -> Result<(), OperationError> {

@@ -6,7 +6,7 @@ use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{Command, NodeState, RemoveNode};
 use node::Node;
 use node::catalog::access::audited;
-use node::catalog::layout::VotersOf;
+use node::replicas::inspector::VotersOf;
 use partition::messages::Unavailable;
 use procedures::Progress;
 
@@ -17,7 +17,7 @@ const VOTERS_WAIT: Duration = Duration::from_secs(3);
 
 /// On the catalog leader, removes the attested nodes that placement has emptied. Ends when none is left.
 pub(crate) async fn remove_dead_nodes(node: &Node, job: &RecoveryJob) -> Result<Progress, Unavailable> {
-    let mut layout = node.last_known_layout();
+    let mut layout = node.layouts().cached();
     let mut dead = layout.nodes.clone();
     dead.retain(|it| job.dead.contains(&it.id.0) && it.state == NodeState::Draining);
     if dead.is_empty() || !node.catalog().is_leader() {
@@ -25,7 +25,7 @@ pub(crate) async fn remove_dead_nodes(node: &Node, job: &RecoveryJob) -> Result<
     }
     dead.retain(|view| layout.placements.iter().flat_map(|it| &it.replicas).all(|it| it.node != view.id));
     for view in dead {
-        layout = node.layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
+        layout = node.inspector().layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
         if layout.absent.is_silent(view.id) && check_removal_safe(&layout, &view, true).is_ok() {
             node.catalog()
                 .propose(audited(&job.by, Command::RemoveNode(RemoveNode { node: view.id.0 })))

@@ -52,7 +52,7 @@ async fn find_or_start(
 ) -> Result<Option<InstanceView>, OperationError> {
     let blocked = |why: String| OperationError::Coded(&codes::RECOVERY_BLOCKED, why);
     let id = InstanceId::parse(&job.freeze_reason()).map_err(|why| blocked(why.to_string()))?;
-    let (_, host) = node.current_hub(&handler.hub).await?;
+    let (_, host) = node.hubs().current(&handler.hub).await?;
     if let Some(found) = host.instance(&id, true).await? {
         return Ok(Some(found));
     }
@@ -62,7 +62,7 @@ async fn find_or_start(
         instance: id.as_str().to_owned(),
         execution: format!("{:.32}", execution.to_hex().as_str()),
         name: handler.orchestration.clone(),
-        input: serde_json::to_string(&receipt(job, &node.last_known_layout())).ok(),
+        input: serde_json::to_string(&receipt(job, &node.layouts().cached())).ok(),
         tags: [(PLAN_TAG.to_owned(), job.plan.clone())].into(),
         ..StartOrchestration::default()
     };

@@ -23,7 +23,7 @@ use crate::backup::{DescriptorUpload, JobHost, awaits_takeover};
 impl JobHost {
     /// Soft-deleted hubs are recovered too.
     fn hub(&self, id: HubId) -> Result<Arc<Hub>, Unavailable> {
-        self.node.hub_here(id).ok_or(Unavailable::NotLeading)
+        self.node.hub_registry().open_or_closed(id).ok_or(Unavailable::NotLeading)
     }
 
     /// The nodes whose replicas of these groups a drill has destroyed. They are fenced like lost machines, so that the
@@ -44,11 +44,11 @@ impl RecoveryHost for JobHost {
     }
 
     async fn seal(&self, group: Group, next: Lineage) -> Result<Option<Evidence>, String> {
-        self.node.seal_replica(group, next).await.map_err(|why| why.to_string())
+        self.node.replicas().seal_replica(group, next).await.map_err(|why| why.to_string())
     }
 
     fn seal_files(&self, group: Group, lineage: Lineage) -> SealFiles {
-        self.node.seal_files(group, lineage)
+        self.node.replicas().seal_files(group, lineage)
     }
 
     async fn sealed_log(
@@ -68,7 +68,7 @@ impl RecoveryHost for JobHost {
         dead: &BTreeSet<NodeId>,
     ) -> Result<(), String> {
         let lost = lost | &self.lost_in_drill(next).await.map_err(|why| why.to_string())?;
-        self.node.fence(next, &lost, dead).await.map_err(|why| why.to_string())
+        self.node.fences().fence(next, &lost, dead).await.map_err(|why| why.to_string())
     }
 
     async fn propose(&self, (hub, partition): Group, operation: Operation) -> Result<(), Unavailable> {
@@ -94,13 +94,13 @@ impl RecoveryHost for JobHost {
     }
 
     async fn voters(&self, group: Group) -> Result<usize, Unavailable> {
-        Ok(self.node.members_following(group).await?.0.voters.len())
+        Ok(self.node.inspector().members_following(group).await?.0.voters.len())
     }
 
     async fn resume_backup(&self, view: &HubView) -> Result<(), OperationError> {
         let hub = self.hub(view.id)?;
         if view.backup.is_enabled() && !awaits_takeover(view, &hub).await? {
-            self.stores.start_backup(view, &hub, DescriptorUpload::Attempted).await?;
+            self.publisher.start_backup(view, &hub, DescriptorUpload::Attempted).await?;
         }
         Ok(())
     }

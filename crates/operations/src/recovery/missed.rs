@@ -19,7 +19,7 @@ use crate::backup::{LOCATION_WAIT, ObjectStores};
 type Connect<'a> = &'a (dyn Fn(&str) -> Result<Bucket, OperationError> + Sync);
 
 /// The recovered catalog.
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredCatalog {
     pub(crate) plan: String,
     /// When the plan was made. Later records are the recovered cluster's own.
     pub(crate) at: Timestamp,
@@ -50,7 +50,7 @@ pub fn missed<'a>(
                 && it.lineages == job.lineages
         };
         let Some(first) = jobs.iter().rfind(is_first).cloned() else { return Ok(Vec::new()) };
-        let recovered = Recovered {
+        let recovered = RecoveredCatalog {
             plan: first.plan,
             at: first.began.into(),
             audit_number: catalog.cluster_settings().await?.audit_head.map_or(0, |it| it.number),
@@ -98,7 +98,7 @@ impl Search {
 
 /// The location of a missed record.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-struct Place<'a> {
+struct RecordLocation<'a> {
     url: &'a str,
     /// Whether a replay finds it by itself: the hub is backed up there, or has moved there.
     is_joined: bool,
@@ -115,7 +115,7 @@ async fn first_restore_point(bucket: &Bucket, archive: &str) -> Result<Option<Ti
     }
 }
 
-impl Recovered {
+impl RecoveredCatalog {
     /// Reads every location that the catalog names or that a backup has moved to, and writes to none.
     pub(crate) async fn missed(&self, connect: Connect<'_>) -> Vec<Omission> {
         let (mut search, mut found, mut read) = (Search::default(), Vec::new(), 0);
@@ -178,7 +178,7 @@ impl Recovered {
                 moved_after.is_some() && history.records.iter().any(|it| it.incarnation == incarnation(hub))
             };
             let is_joined = self.local(&history.hub).is_none_or(|it| it.backup.url == url || has_moved(it));
-            let mut place = Place { url, is_joined, replay_since: None, lacks_snapshot: false };
+            let mut place = RecordLocation { url, is_joined, replay_since: None, lacks_snapshot: false };
             if self.kept(&history.hub).is_some() && !is_joined {
                 place.replay_since = first_restore_point(&bucket, &last.archive).await?;
             } else if self.kept(&history.hub).is_none()
@@ -292,7 +292,7 @@ impl Recovered {
 
     fn of_record(
         &self,
-        place: &Place<'_>,
+        place: &RecordLocation<'_>,
         history: &History,
         last: &Record,
         cluster: &str,
@@ -407,12 +407,13 @@ impl Recovered {
 #[cfg(test)]
 mod tests {
     use archive::objects::CatalogHub;
-    use engine::catalog::backup::{BackupConfig, LinkRow};
+    use engine::catalog::backup::LinkRow;
+    use engine::partition::maintenance::BackupConfig;
 
     use super::*;
 
-    fn recovered(backups: Backups) -> Recovered {
-        Recovered {
+    fn recovered(backups: Backups) -> RecoveredCatalog {
+        RecoveredCatalog {
             plan: String::new(),
             at: Timestamp::ZERO,
             audit_number: 0,
@@ -428,7 +429,8 @@ mod tests {
         let hub =
             CatalogHub { name: "a".into(), url: "s3://b".into(), archive: "x".into(), ..Default::default() };
         let lost = CatalogSnapshot { hubs: vec![hub], ..CatalogSnapshot::default() };
-        let is_offered = |it: &Recovered| it.of_catalog(&lost, &[])[0].problem.contains("has a newer backup");
+        let is_offered =
+            |it: &RecoveredCatalog| it.of_catalog(&lost, &[])[0].problem.contains("has a newer backup");
         for (name, stage, expected) in [
             ("a", RestoreStage::Done, false),
             ("a", RestoreStage::Failed, true),
@@ -443,7 +445,7 @@ mod tests {
         }
         let backup = BackupConfig { url: "s3://b".into(), archive: "x".into(), ..BackupConfig::default() };
         let jobs = vec![RecoveryJob { backup, ..RecoveryJob::default() }];
-        assert!(!is_offered(&Recovered { jobs, ..recovered(Backups::default()) }));
+        assert!(!is_offered(&RecoveredCatalog { jobs, ..recovered(Backups::default()) }));
     }
 
     #[test]
@@ -451,7 +453,8 @@ mod tests {
         let links = vec![LinkRow { hub: "a".to_owned(), ..LinkRow::default() }];
         let hub = node::testing::layout::layout().hubs.remove(0);
         let hubs = ["a", "b"].map(|name| HubView { name: name.to_owned(), ..hub.clone() });
-        let recovered = Recovered { hubs: hubs.into(), ..recovered(Backups { links, ..Backups::default() }) };
+        let recovered =
+            RecoveredCatalog { hubs: hubs.into(), ..recovered(Backups { links, ..Backups::default() }) };
         let first = ["a", "b"]
             .map(|hub| recovered.offer_restore(String::new(), hub, "u", "x").remove(0).remedy.unwrap());
         assert_eq!(first, ["outlast link delete a", "outlast hub restore b --from u --archive x --replace"]);

@@ -20,15 +20,13 @@ mod relations;
 mod sealed_logs;
 mod volatile;
 
-use std::sync::Arc;
-
 use runtime::tasks::Supervisor;
 
-use crate::backup::ObjectStores;
+use crate::backup::JobHost;
 
 pub(crate) use dead_nodes::remove_dead_nodes;
 pub use decision::decide;
-pub(crate) use missed::Recovered;
+pub(crate) use missed::RecoveredCatalog;
 pub use missed::missed;
 pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
@@ -37,7 +35,7 @@ pub use receipt::receipt;
 pub use relations::broken_relations;
 
 /// Starts the recovery policies, and serves this node's sealed logs to founders.
-pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
-    tasks.spawn("sealed log server", stores.node(), |node, _| async move { sealed_logs::serve(&node).await });
-    automatic::spawn(stores, tasks);
+pub fn spawn(host: &JobHost, tasks: &Supervisor) {
+    tasks.spawn("sealed log server", &host.node, |node, _| async move { sealed_logs::serve(&node).await });
+    automatic::spawn(host, tasks);
 }

@@ -2,7 +2,6 @@
 
 use api::{ParkedAction, ParkedMessage, ResolveParkedRequest};
 use engine::catalog::AdminOp;
-use engine::catalog::recovery::RECOVERY_SINCE;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{Operation, ParkedId, ResolveParked};
@@ -17,14 +16,11 @@ pub fn parked_messages<'a>(
     node: &'a Node,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Vec<ParkedMessage>, OperationError>> {
-    Box::pin(async move { list(node, &node.current_hub(name).await?.1).await })
+    Box::pin(async move { list(&node.hubs().current(name).await?.1).await })
 }
 
-async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, OperationError> {
+async fn list(hub: &Hub) -> Result<Vec<ParkedMessage>, OperationError> {
     let mut found = Vec::new();
-    if !node.catalog().has_cluster_version(RECOVERY_SINCE).await? {
-        return Ok(found);
-    }
     for from in 0..hub.partitions() {
         let mut next = Some(ParkedId::default());
         while let Some(after) = next.take() {
@@ -53,8 +49,8 @@ pub fn resolve_parked<'a>(
     by: &'a str,
 ) -> BoxFuture<'a, Result<Vec<ParkedMessage>, OperationError>> {
     Box::pin(async move {
-        let (_, hub) = node.current_hub(name).await?;
-        let mut chosen = list(node, &hub).await?;
+        let (_, hub) = node.hubs().current(name).await?;
+        let mut chosen = list(&hub).await?;
         chosen.retain(|message| request.ids.contains(&message.id));
         if let Some(id) = request.ids.iter().find(|id| chosen.iter().all(|message| message.id != **id)) {
             let why = format!("task hub {name:?} has no parked message {id:?}");

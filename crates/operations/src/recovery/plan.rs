@@ -4,14 +4,11 @@
 //! lost node or other options all invalidate it.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::RecoverRequest;
-use engine::catalog::recovery::{
-    PartitionRecovery, RECOVERY_SINCE, RecoveryJob, RecoveryStage, Selection, Trigger,
-};
-use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, RaiseClusterVersion, Refusal};
+use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, RecoveryStage, Selection, Trigger};
+use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, Refusal};
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::{Evidence, Loss, Survivors};
 use futures_util::future::BoxFuture;
@@ -24,7 +21,7 @@ use procedures::recovery::{Check, select};
 use runtime::observe::codes;
 
 use crate::admin::lookup::find_node;
-use crate::backup::{JobHost, ObjectStores};
+use crate::backup::JobHost;
 
 /// How long every node has to report its replicas.
 const EVIDENCE_WAIT: Duration = Duration::from_secs(6);
@@ -41,7 +38,7 @@ pub struct Plan {
 }
 
 /// Everything that a plan is derived from, apart from the archive.
-struct Situation<'a> {
+struct RecoveryInputs<'a> {
     layout: &'a Layout,
     hub: &'a HubView,
     jobs: &'a [RecoveryJob],
@@ -58,29 +55,29 @@ fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
 
 /// Forecasts the recovery of the requested partitions. Fails if `request.plan` is set and names another plan.
 pub fn plan<'a>(
-    stores: &'a Arc<ObjectStores>,
+    host: &'a JobHost,
     request: &'a RecoverRequest,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Plan, OperationError>> {
-    plan_for(Trigger::Operator, stores, request, name)
+    plan_for(Trigger::Operator, host, request, name)
 }
 
 pub(super) fn plan_for<'a>(
     trigger: Trigger,
-    stores: &'a Arc<ObjectStores>,
+    host: &'a JobHost,
     request: &'a RecoverRequest,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Plan, OperationError>> {
     Box::pin(async move {
-        let node = stores.node();
+        let node = &host.node;
         // Jobs first: if one founds its lineage in between, the layout shows it.
-        let (jobs, layout) = (node.catalog().recoveries().await?, node.layout().await?);
+        let (jobs, layout) = (node.catalog().recoveries().await?, node.layouts().read().await?);
         let hub = layout
             .hubs
             .iter()
             .find(|hub| hub.name == name)
             .ok_or_else(|| HubError::NotFound(name.to_owned()))?;
-        if !node.is_one_of_several() {
+        if !node.gateway().is_clustered() {
             return Err(refused(format!(
                 "a standalone node has no other replica; if a partition is damaged, run `outlast hub restore {name} --replace`"
             )));
@@ -90,25 +87,24 @@ pub(super) fn plan_for<'a>(
             return Err(refused(format!("--dead does not apply to {name:?}, the scratch hub of a drill")));
         }
         let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
-        let collected = node.collect_evidence(&groups, EVIDENCE_WAIT).await;
-        let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };
-        let partitions = situation.check_partitions(request)?;
-        let mut job = situation.job(node, request, &partitions)?;
+        let collected = node.inspector().collect_evidence(&groups, EVIDENCE_WAIT).await;
+        let inputs = RecoveryInputs { layout: &layout, hub, jobs: &jobs, collected };
+        let partitions = inputs.check_partitions(request)?;
+        let mut job = inputs.job(node, request, &partitions)?;
         job.set_trigger(trigger);
-        job.partitions = partitions.iter().map(|it| situation.as_if_sealed(*it)).collect();
-        let (selections, unreadable) =
-            Box::pin(select(&JobHost::new(stores), hub, (&job, &jobs), Check::Ends)).await?;
+        job.partitions = partitions.iter().map(|it| inputs.as_if_sealed(*it)).collect();
+        let (selections, unreadable) = Box::pin(select(host, hub, (&job, &jobs), Check::Ends)).await?;
         for (part, selection) in job.partitions.iter_mut().zip(selections) {
-            *part = situation.forecast(part.partition, selection)?;
+            *part = inputs.forecast(part.partition, selection)?;
         }
         let unreadable =
             unreadable.map(|why| format!("The backup is not used, and may hold later writes: {why}."));
-        situation.check_copies(request)?;
+        inputs.check_copies(request)?;
         job.plan = hash(&job, layout.cluster_settings.cluster_version());
         if request.plan.as_ref().is_some_and(|approved| *approved != job.plan) {
             return Err(stale(name));
         }
-        let warnings = situation.warnings(&job).into_iter().chain(unreadable).collect();
+        let warnings = inputs.warnings(&job).into_iter().chain(unreadable).collect();
         Ok(Plan { job, warnings, layout })
     })
 }
@@ -136,7 +132,7 @@ fn hash(job: &RecoveryJob, cluster_version: u32) -> String {
     format!("{:.32}", blake3::hash(format!("{facts:?}").as_bytes()).to_hex().as_str())
 }
 
-impl Situation<'_> {
+impl RecoveryInputs<'_> {
     /// Node names. A removed node has only its id.
     fn names(&self, nodes: &BTreeSet<NodeId>) -> Vec<String> {
         nodes
@@ -236,18 +232,12 @@ impl Situation<'_> {
                 ))
             })?);
         }
-        let (needed, why) = if self.layout.cluster_settings.cluster_version() < RECOVERY_SINCE {
-            (lost.clone(), "recovery must raise the cluster version, which waits for the unreachable nodes")
-        } else {
-            (
-                node.unfenceable(self.layout, lost),
-                "the cluster cannot prove that the unreachable nodes have stopped serving",
-            )
-        };
+        let needed = node.fences().unfenceable(self.layout, lost);
         if !needed.is_subset(&dead) {
             let names = self.names(&(&needed | &dead)).join(",");
             return Err(refused(format!(
-                "{why}; make sure that they can never run again, then add --dead {names}"
+                "the cluster cannot prove that the unreachable nodes have stopped serving; make sure that they can \
+                 never run again, then add --dead {names}"
             )));
         }
         Ok(dead)
@@ -316,9 +306,6 @@ impl Situation<'_> {
             (!dead.is_empty()).then(|| {
                 format!("You attest that {dead} can never run again. They are removed, with any writes queued on them.")
             }),
-            (self.layout.cluster_settings.cluster_version() < RECOVERY_SINCE).then(|| {
-                format!("The cluster version rises to {RECOVERY_SINCE} despite any hold, which rules out a rollback.")
-            }),
             job.accept_single_copy.then(|| "The partitions may accept writes while they have one replica.".to_owned()),
             self.unfinished().map(|old| format!("This plan takes over from the unfinished recovery {}.", old.id)),
         ];
@@ -340,16 +327,6 @@ pub fn start<'a>(
             let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
             node.catalog()
                 .record_audit_event(by, audit_event(AdminOp::RecoverPartitions, name, &detail))
-                .await?;
-        }
-        if plan.layout.cluster_settings.cluster_version() < RECOVERY_SINCE {
-            // Each node has either reported, which older versions cannot, or is attested dead.
-            let nodes = plan.layout.nodes.iter().map(|it| it.id.0).collect();
-            node.catalog()
-                .change_hub(
-                    name,
-                    Command::RaiseClusterVersion(RaiseClusterVersion { to: RECOVERY_SINCE, nodes }),
-                )
                 .await?;
         }
         let job = Box::new(RecoveryJob { by: by.to_owned(), ..plan.job.clone() });

@@ -15,7 +15,6 @@ use runtime::observe::codes;
 use crate::admin::check_lock;
 use crate::admin::convert::parse_span;
 use crate::admin::planner::Step;
-use crate::backup::require_cluster_version;
 
 const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -38,14 +37,13 @@ pub fn set_policy<'a>(
     by: &'a str,
 ) -> BoxFuture<'a, Result<api::RecoveryPolicy, OperationError>> {
     Box::pin(async move {
-        require_cluster_version(node).await?;
-        let (hub, _) = node.current_hub(name).await?;
+        let (hub, _) = node.hubs().current(name).await?;
         let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
             .map_err(|why| OperationError::Coded(&codes::RECOVERY_REFUSED, why))?;
         let operation = policy.operation_after(hub.recovery.as_deref());
         check_lock(node, operation, name, (!change.dry_run).then_some(by)).await?;
         if let (Some(handler), Some(_)) = (&policy.handler, &change.handler) {
-            node.current_hub(&handler.hub).await?;
+            node.hubs().current(&handler.hub).await?;
         }
         if !change.dry_run {
             let command = SetRecoveryPolicy { hub: name.to_owned(), policy: policy.clone() };

@@ -4,9 +4,9 @@ use api::{AffectedMessages, DataLossRisk, MessageFate, RecoveredPartition, Recov
 use archive::show_time;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, RecoveryStage, Resolution, Trigger};
 use engine::id::NodeId;
-use engine::partition::command::Moment;
 use engine::partition::maintenance::Sequences;
 use engine::recovery::Loss;
+use engine::time::StoredTimestamp;
 use node::catalog::layout::Layout;
 
 use super::Plan;
@@ -66,7 +66,7 @@ pub fn receipt(job: &RecoveryJob, layout: &Layout) -> api::Recovery {
     }
 }
 
-fn time(moment: Moment) -> String {
+fn time(moment: StoredTimestamp) -> String {
     show_time(moment.into())
 }
 

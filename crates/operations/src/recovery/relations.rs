@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::{BrokenRelation, BrokenRelations, SCHEMA, shell_word};
 use engine::id::InstanceId;
-use engine::partition::relations::{Breakage, Broken, broken};
+use engine::partition::relations::{Broken, DanglingReference, broken};
 use futures_util::future::{BoxFuture, try_join_all};
 use node::{Hub, HubError, Node};
 use partition::messages::Unavailable;
@@ -21,8 +21,8 @@ pub fn broken_relations<'a>(
     name: &'a str,
 ) -> BoxFuture<'a, Result<BrokenRelations, HubError>> {
     Box::pin(async move {
-        let (view, hub) = node.current_hub(name).await?;
-        let placements = node.layout().await?.placements;
+        let (view, hub) = node.hubs().current(name).await?;
+        let placements = node.layouts().read().await?.placements;
         let recovered = placements.iter().filter(|it| it.hub == view.id && it.founded.is_some());
         let recovered: BTreeSet<_> = recovered.map(|it| it.partition).collect();
         let mut found = if recovered.is_empty() { BTreeSet::new() } else { scan(&hub).await? };
@@ -30,7 +30,7 @@ pub fn broken_relations<'a>(
         let is_recovered = |id: &str| {
             InstanceId::parse(id).is_ok_and(|id| recovered.contains(&id.partition(view.partitions)))
         };
-        found.retain(|it| it.kind != Breakage::LostParent || is_recovered(&it.fact.instance));
+        found.retain(|it| it.kind != DanglingReference::LostParent || is_recovered(&it.fact.instance));
         for _ in 1..SCANS {
             if !found.is_empty() {
                 found = &found & &scan(&hub).await?;
@@ -63,32 +63,32 @@ fn describe(Broken { kind, fact }: &Broken, hub: &str) -> BrokenRelation {
     let command = |verb: &str, id: &str| command(verb, hub, id);
     let terminate = command("instance terminate", instance);
     let (kind, problem, remedy) = match kind {
-        Breakage::LostChild => (
+        DanglingReference::LostChild => (
             "lost_child",
             format!("{instance:?} waits for its child {other:?}, whose start or result was lost"),
             terminate,
         ),
-        Breakage::LostParent => (
+        DanglingReference::LostParent => (
             "lost_parent",
             format!("{other:?} runs, but its parent {instance:?} has no record of it and may start it again"),
             command("instance terminate", other),
         ),
-        Breakage::LostLock => (
+        DanglingReference::LostLock => (
             "lost_lock",
             format!("{instance:?} is in a critical section, but {other:?} is not locked for it"),
             terminate,
         ),
-        Breakage::LostLockRequest => (
+        DanglingReference::LostLockRequest => (
             "lost_lock_request",
             format!("{instance:?} waits for locks, but the request or grant was lost"),
             terminate,
         ),
-        Breakage::OrphanedLock => (
+        DanglingReference::OrphanedLock => (
             "orphaned_lock",
             format!("{other:?} is locked for {instance:?}, which has no record of that lock"),
             command(&format!("entity unlock --holder={}", shell_word(instance)), other),
         ),
-        Breakage::LostCall => (
+        DanglingReference::LostCall => (
             "lost_call",
             format!("{instance:?} waits for an entity, but the call or reply was lost"),
             terminate,

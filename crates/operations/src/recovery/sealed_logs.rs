@@ -31,7 +31,7 @@ struct LogRequest {
 /// Serves pages of this node's sealed logs. An empty page means that the entries cannot be read. Never returns.
 pub(super) async fn serve(node: &Node) {
     let handle = |LogRequest { hub, partition, lineage, first }| async move {
-        let files = node.seal_files((HubId(hub), PartitionId(partition)), Lineage(lineage));
+        let files = node.replicas().seal_files((HubId(hub), PartitionId(partition)), Lineage(lineage));
         let log = off_runtime(async move || files.log()).await;
         log.unwrap_or_default().page(first, LOG_PAGE_BYTES)
     };

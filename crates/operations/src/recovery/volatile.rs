@@ -29,8 +29,8 @@ pub(super) async fn due_partitions(
     }
     let group = |partition: u32| (hub.id, PartitionId(partition));
     let groups: Vec<_> = (0..hub.partitions).map(group).collect();
-    let layout = node.layout().await.ok()?;
-    let collected = node.collect_evidence(&groups, EVIDENCE_WAIT).await;
+    let layout = node.layouts().read().await.ok()?;
+    let collected = node.inspector().collect_evidence(&groups, EVIDENCE_WAIT).await;
     let sealed = running.map_or(&[][..], |job| job.partitions.as_slice());
     lost.retain(|partition| sealed.iter().all(|it| it.partition != *partition));
     let (mut has_lost_source, mut has_unreachable_source) = (false, false);

@@ -21,10 +21,10 @@ use tokio::sync::Notify;
 use super::binaries::{Binaries, Failure, Trial};
 use super::driver::{has_upgrades, next_round};
 
-const CALL: NodeCall<Question, Report> = NodeCall::json(Service::Upgrade);
+const CALL: NodeCall<ReportRequest, Report> = NodeCall::json(Service::Upgrade);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Question {
+pub(super) struct ReportRequest {
     /// A binary to inspect, or empty.
     pub(super) binary: String,
     /// Its expected hash, or empty.
@@ -41,7 +41,12 @@ pub(super) struct Report {
     pub(super) inspected: Option<Result<String, String>>,
 }
 
-pub(super) async fn submit(node: &Node, to: NodeId, query: Question, within: Duration) -> Option<Report> {
+pub(super) async fn submit(
+    node: &Node,
+    to: NodeId,
+    query: ReportRequest,
+    within: Duration,
+) -> Option<Report> {
     CALL.call(node.gateway(), to, &query, within).await
 }
 
@@ -73,7 +78,12 @@ pub fn run(node: &Arc<Node>, binaries: Binaries) -> BoxFuture<'static, ()> {
     tasks.spawn("upgrade calls", &agent, |agent, _| async move {
         CALL.serve(agent.node.gateway(), |question| agent.report(question)).await;
     });
-    JobSpec::on_every_node("upgrade agent").when(has_upgrades).spawn(node, &tasks, &agent, Follow);
+    JobSpec::on_every_node("upgrade agent").when(has_upgrades).spawn(
+        node.jobs(),
+        &tasks,
+        &agent,
+        UpgradeFollower,
+    );
     let guard = tasks.cancel_on_drop();
     Box::pin(async move {
         agent.switched.notified().await;
@@ -81,9 +91,9 @@ pub fn run(node: &Arc<Node>, binaries: Binaries) -> BoxFuture<'static, ()> {
     })
 }
 
-struct Follow(Arc<Agent>);
+struct UpgradeFollower(Arc<Agent>);
 
-impl Job for Follow {
+impl Job for UpgradeFollower {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async {
             let upgrades = self.0.node.catalog().upgrades().await?;
@@ -104,13 +114,15 @@ impl Agent {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn report(&self, Question { binary, sha256 }: Question) -> Option<Report> {
+    async fn report(&self, ReportRequest { binary, sha256 }: ReportRequest) -> Option<Report> {
         let mut inspected = None;
         if !binary.is_empty() {
             inspected = Some(self.binaries.inspect(&binary, &sha256).await.map_err(|why| why.to_string()));
         }
         let running = self.binaries.running().await.ok()?.to_owned();
-        let is_ready = self.node.is_ready() && self.node.serves() && !self.is_stopping.load(Ordering::SeqCst);
+        let is_ready = self.node.is_ready()
+            && self.node.node_lease().serves()
+            && !self.is_stopping.load(Ordering::SeqCst);
         Some(Report { running, is_ready, failure: self.failure(), inspected })
     }
 
@@ -139,7 +151,7 @@ impl Agent {
         let Some(member) = restart_due(upgrade, me, running) else { return Ok(false) };
         let wanted = if member.upgraded { &upgrade.target } else { &member.previous };
         self.binaries.stage(&upgrade.binary, wanted).await?;
-        let Ok(layout) = node.layout().await else { return Ok(false) };
+        let Ok(layout) = node.layouts().read().await else { return Ok(false) };
         let availability = super::availability::gather(node, &layout, Some(upgrade)).await;
         if !availability.is_ok_and(|it| check_batch(upgrade, &it).is_ok()) {
             return Ok(false);

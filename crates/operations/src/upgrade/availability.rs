@@ -3,7 +3,7 @@
 use control::Layout;
 use control::availability::{Availability, InstanceSet, volatile_hubs};
 use engine::catalog::SetReplication;
-use engine::catalog::upgrade::{EVIDENCE_SINCE, Upgrade};
+use engine::catalog::upgrade::Upgrade;
 use engine::id::NodeId;
 use node::Node;
 use partition::messages::Unavailable;
@@ -18,12 +18,12 @@ pub(super) async fn gather(
     layout: &Layout,
     upgrade: Option<&Upgrade>,
 ) -> Result<Availability, Unavailable> {
-    let (mut services, fixed) = instance_sets(node, layout).await?;
+    let (mut services, fixed) = instance_sets(node).await?;
     if upgrade.is_none() {
         services.extend(fixed);
     }
     let volatile = volatile_hubs(layout, node.gateway().me());
-    let mut voters = Box::pin(node.voter_sets(layout)).await;
+    let mut voters = Box::pin(node.inspector().voter_sets(layout)).await;
     // To accept the loss of a hub is to accept its outage.
     voters.retain(|set| {
         set.is_redundant()
@@ -33,18 +33,13 @@ pub(super) async fn gather(
 }
 
 /// The services that can stay available while nodes restart in turn, and those that cannot.
-pub(super) async fn instance_sets(
-    node: &Node,
-    layout: &Layout,
-) -> Result<(Vec<InstanceSet>, Vec<InstanceSet>), Unavailable> {
+pub(super) async fn instance_sets(node: &Node) -> Result<(Vec<InstanceSet>, Vec<InstanceSet>), Unavailable> {
     let services = node.catalog().services().await?;
     let hosts = Hosts::survey(node, &services).await;
-    // A catalog leader of the previous release moves no instance ahead of a restart.
-    let moves = layout.cluster_settings.cluster_version() >= EVIDENCE_SINCE;
     let (mut available, mut fixed) = (Vec::new(), Vec::new());
     for service in &services {
         let set = hosts.instance_set(service);
-        if set.size > 1 || (moves && hosts.eligible(service, &services).len() > 1) {
+        if set.size > 1 || hosts.eligible(service, &services).len() > 1 {
             available.push(set);
         } else if !set.ready.is_empty() {
             fixed.push(set);

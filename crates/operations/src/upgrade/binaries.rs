@@ -13,7 +13,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use engine::catalog::upgrade::Upgrade;
-use node::catalog::catalog_cache::replace;
+use node::system::files::replace;
 use platform::disk::Disk as _;
 use platform::real::RealDisk;
 use runtime::config::Config;

@@ -9,9 +9,9 @@ use control::upgrade::{Controller, leave_queue, reset_reassigned, running};
 use engine::catalog::Command;
 use engine::catalog::upgrade::{Progress, Stage, UpdateUpgrade, Upgrade};
 use futures_util::future::BoxFuture;
+use node::catalog::access::BY;
 use node::catalog::access::audited;
 use node::jobs::{Job, JobError, JobSpec, Next};
-use node::leases::steps::BY;
 use node::{HubError, Node};
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
@@ -23,10 +23,15 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Starts driving rolling upgrades.
 pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
-    JobSpec::on_every_node("upgrade metrics").when(has_upgrades).spawn(node, tasks, node, ExportMetrics);
+    JobSpec::on_every_node("upgrade metrics").when(has_upgrades).spawn(
+        node.jobs(),
+        tasks,
+        node,
+        ExportMetrics,
+    );
     JobSpec::on_leader("upgrade")
         .when(has_upgrades)
-        .spawn(node, tasks, node, |node| Driver { node, controller: Controller::default() });
+        .spawn(node.jobs(), tasks, node, |node| Driver { node, controller: Controller::default() });
 }
 
 pub(super) fn has_upgrades(layout: &Layout) -> bool {
@@ -70,7 +75,7 @@ impl Job for Driver {
             let (node, mut controller) = (&self.node, std::mem::take(&mut self.controller));
             let upgrades = node.catalog().upgrades().await?;
             if let Some(upgrade) = running(&upgrades) {
-                if let Some(progress) = leave_queue(&upgrades, upgrade, node.now()) {
+                if let Some(progress) = leave_queue(&upgrades, upgrade, node.time().now()) {
                     store(node, upgrade, progress, BY).await?;
                     return Ok(Next::Poll(POLL_EVERY));
                 }
@@ -78,7 +83,7 @@ impl Job for Driver {
                 let _exclusive =
                     if may_stop_instances { Some(node.instance_stops.lock().await) } else { None };
                 let seen = Box::pin(observe(node, upgrade)).await?;
-                if let Some(progress) = controller.step(upgrade, &seen, node.now()) {
+                if let Some(progress) = controller.step(upgrade, &seen, node.time().now()) {
                     store(node, upgrade, progress, BY).await?;
                 }
                 self.controller = controller;

@@ -4,9 +4,9 @@ use api::{SCHEMA, UpgradePolicy, UpgradeStep, UpgradeStepKind as Kind, UpgradeSt
 use control::Layout;
 use control::availability::{Blocker, Waivers};
 use control::upgrade::{check_batch, restart_due};
-use engine::catalog::upgrade::{Member, Phase, UPGRADES_SINCE, Upgrade};
-use engine::catalog::{NodeView, Refusal};
-use node::{HubError, Node};
+use engine::catalog::NodeView;
+use engine::catalog::upgrade::{Member, Phase, Upgrade};
+use node::Node;
 use procedures::OperationError;
 use runtime::observe::codes;
 
@@ -25,10 +25,7 @@ fn allow(action: Kind, nodes: Vec<String>) -> UpgradeStep {
 /// The next step of an external upgrade, or whether one node may restart. It changes nothing.
 pub async fn next_step(node: &Node, query: &UpgradeStepQuery) -> Result<UpgradeStep, OperationError> {
     let upgrades = node.catalog().upgrades().await?;
-    let layout = Box::pin(node.layout()).await?;
-    if layout.cluster_settings.cluster_version() < UPGRADES_SINCE {
-        return Err(HubError::Barred(Refusal::NodesOlder).into());
-    }
+    let layout = Box::pin(node.layouts().read()).await?;
     let only = query.node.as_deref().map(|name| find_node(&layout, name)).transpose()?;
     // A paused service upgrade stops nothing, and may stay paused for days.
     let is_ignored = |it: &Upgrade| only.is_some() && !it.is_cluster() && it.progress.paused;
@@ -37,7 +34,7 @@ pub async fn next_step(node: &Node, query: &UpgradeStepQuery) -> Result<UpgradeS
     }
     if let Some(only) = only {
         let policy = start::parse_policy(&UpgradePolicy::default())?;
-        let erasure = (query.erase_volatile == Some(true)).then(|| node.now());
+        let erasure = (query.erase_volatile == Some(true)).then(|| node.time().now());
         let waivers = Waivers { downtime: query.allow_downtime == Some(true), erasure };
         let found = availability::gather(node, &layout, None).await?;
         let unsafe_stop = found.check(&[only.id].into(), waivers).err().map(|why| match &why {

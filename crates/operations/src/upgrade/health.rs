@@ -57,7 +57,7 @@ pub(super) async fn first_error(
         hubs_percent: percent,
         partitions_percent: percent,
     };
-    let verdicts = health::judge(found, reports, tolerances, node.now());
+    let verdicts = health::judge(found, reports, tolerances, node.time().now());
     if verdicts.get(&health::Subject::from(Kind::Cluster)).is_none_or(|it| it.health != Health::Error) {
         return Ok(None);
     }

@@ -21,7 +21,7 @@ use crate::hosting::{self, Hosts};
 const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn observe(node: &Node, upgrade: &Upgrade) -> Result<Observation, Unavailable> {
-    let layout = Box::pin(node.layout()).await?;
+    let layout = Box::pin(node.layouts().read()).await?;
     let (mut seen, scope) = if upgrade.is_cluster() {
         (of_cluster(node, &layout, upgrade).await?, Scope::Cluster)
     } else {
@@ -70,7 +70,7 @@ pub(super) async fn of_cluster(
 ) -> Result<Observation, Unavailable> {
     let ids = node_ids(node, layout);
     let calls: Vec<_> =
-        ids.iter().map(|id| agent::submit(node, *id, agent::Question::default(), REPORT_WAIT)).collect();
+        ids.iter().map(|id| agent::submit(node, *id, agent::ReportRequest::default(), REPORT_WAIT)).collect();
     let reports = join_all(calls).await;
     let availability = availability::gather(node, layout, Some(upgrade)).await?;
     let mut seen = Observation { availability, ..Observation::default() };

@@ -2,11 +2,10 @@
 
 use api::Specification;
 use engine::catalog::services::{ChangeService, Service};
-use engine::catalog::upgrade::{EVIDENCE_SINCE, Phase};
+use engine::catalog::upgrade::Phase;
 use engine::catalog::{AdminOp, Command};
 use node::Node;
 use procedures::OperationError;
-use runtime::observe::codes;
 
 use super::start;
 use crate::admin::planner::Step;
@@ -37,10 +36,6 @@ pub async fn plan_services(
     }
     let changes = Box::pin(hosting::plan(node, &services, wanted)).await?;
     let is_group = changes.iter().filter_map(|(_, change)| rolled(&services, change)).count() > 1;
-    if is_group && !node.catalog().has_cluster_version(EVIDENCE_SINCE).await? {
-        let detail = "before cluster version 6, a plan can release only one service; change one at a time";
-        return Err(OperationError::Coded(&codes::UPGRADE_UNSAFE, detail.to_owned()));
-    }
     let mut warnings = Vec::new();
     for (mut shown, change) in changes {
         let Some(service) = rolled(&services, &change) else {

@@ -16,7 +16,7 @@ use crate::admin::check_lock;
 /// The cluster version, any hold, and the recent rolling upgrades.
 pub async fn status(node: &Node) -> Result<UpgradeStatus, OperationError> {
     let upgrades = node.catalog().upgrades().await?.iter().rev().map(view::describe).collect();
-    Ok(UpgradeStatus { upgrades, ..Box::pin(node.upgrade_status()).await? })
+    Ok(UpgradeStatus { upgrades, ..Box::pin(node.upgrade().status()).await? })
 }
 
 /// One rolling upgrade.
@@ -70,7 +70,7 @@ pub async fn intervene(
         let restarted =
             upgrade.progress.members.iter().filter(|it| it.upgraded || request == Request::Resume);
         let nodes: Vec<NodeId> = restarted.chain(upgrade.batch()).map(|it| NodeId(it.node)).collect();
-        let layout = Box::pin(node.layout()).await?;
+        let layout = Box::pin(node.layouts().read()).await?;
         risk = availability::check_erasure(node, &layout, &nodes, body.erase_volatile == Some(true))?;
     }
     if request == Request::Rollback && !upgrade.is_active() {
@@ -82,7 +82,7 @@ pub async fn intervene(
     }
     if request == Request::Abort && upgrade.holds_version() {
         // Only a finalization may end the possibility to go back.
-        Box::pin(node.hold_upgrade(by)).await?;
+        Box::pin(node.upgrade().hold(by)).await?;
     }
     let mut upgrade = upgrade.clone();
     if request == Request::Resume && body.allow_idle == Some(true) {
@@ -109,13 +109,13 @@ pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, OperationE
         }
         *upgrade = Box::pin(submit(node, upgrade.clone(), Request::Finalize, by)).await?;
     }
-    let status = Box::pin(node.finalize_upgrade(by)).await?;
+    let status = Box::pin(node.upgrade().finalize(by)).await?;
     Ok(UpgradeStatus { upgrades: upgrades.iter().rev().map(view::describe).collect(), ..status })
 }
 
 /// A node may have been reverted or replaced since its turn.
 async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), OperationError> {
-    let seen = observe::of_cluster(node, &node.layout().await?, upgrade).await?;
+    let seen = observe::of_cluster(node, &node.layouts().read().await?, upgrade).await?;
     for member in
         upgrade.progress.members.iter().filter(|old| seen.members.iter().any(|it| it.node == old.node))
     {
@@ -137,7 +137,7 @@ async fn submit(
     let title = view::title(&upgrade);
     let refused = |why: &str| Coded(&codes::UPGRADE_STATE_CONFLICT, format!("{title} {why}"));
     loop {
-        let progress = apply_request(&upgrade, request, by, node.now()).map_err(refused)?;
+        let progress = apply_request(&upgrade, request, by, node.time().now()).map_err(refused)?;
         if progress == upgrade.progress {
             return Ok(upgrade);
         }

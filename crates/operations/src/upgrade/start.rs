@@ -7,10 +7,8 @@ use control::Layout;
 use control::stop_check::VoterSet;
 use control::upgrade::update_members;
 use engine::catalog::services::{ChangeService, Definition, Service, ServiceAction};
-use engine::catalog::upgrade::{
-    BeginUpgrade, EVIDENCE_SINCE, NEEDS_WORK_SINCE, Phase, Policy, Progress, UPGRADES_SINCE, Upgrade,
-};
-use engine::catalog::{AdminOp, Command, Refusal};
+use engine::catalog::upgrade::{BeginUpgrade, NEEDS_WORK_SINCE, Phase, Policy, Progress, Upgrade};
+use engine::catalog::{Command, Refusal};
 use futures_util::future::join_all;
 use node::catalog::access::audited;
 use node::{HubError, Node};
@@ -20,8 +18,8 @@ use runtime::observe::codes;
 
 use super::workload::{self, Scope};
 use super::{agent, availability, health, observe, view, workers};
+use crate::admin::AdminError;
 use crate::admin::convert::parse_span;
-use crate::admin::{AdminError, check_lock};
 use crate::hosting;
 
 const PERIOD_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -73,9 +71,6 @@ pub(super) async fn draft(
         by: by.to_owned(),
         ..Upgrade::default()
     };
-    if !node.catalog().has_cluster_version(UPGRADES_SINCE).await? {
-        return Err(HubError::Barred(Refusal::NodesOlder).into());
-    }
     let earlier = node.catalog().upgrades().await?;
     check_unblocked(&earlier, &upgrade)?;
     upgrade.id = earlier.last().map_or(1, |it| it.id + 1);
@@ -103,13 +98,13 @@ pub async fn upgrade_cluster(
             return Err(Coded(&codes::UPGRADE_BINARY_REJECTED, "sha256 must be 64 hex digits".to_owned()));
         }
     }
-    let layout = Box::pin(node.layout()).await?;
+    let layout = Box::pin(node.layouts().read()).await?;
     inspect_binaries(node, &layout, &mut upgrade).await?;
     let seen = observe::of_cluster(node, &layout, &upgrade).await?;
     if seen.members.iter().all(|it| it.previous == upgrade.target) {
         return Err(Coded(&codes::UPGRADE_BINARY_REJECTED, "every node already runs this binary".to_owned()));
     }
-    let mut risks = Box::pin(check_downtime(node, &layout, &upgrade, &seen.availability.voters)).await?;
+    let mut risks = Box::pin(check_downtime(node, &upgrade, &seen.availability.voters)).await?;
     let may_erase = request.erase_volatile == Some(true) || request.dry_run;
     risks.extend(availability::check_erasure(node, &layout, &observe::node_ids(node, &layout), may_erase)?);
     update_members(&mut upgrade.progress, &seen.members);
@@ -120,11 +115,10 @@ pub async fn upgrade_cluster(
 /// Describes the outages that no order of restarts avoids, and fails unless the policy allows them.
 async fn check_downtime(
     node: &Node,
-    layout: &Layout,
     upgrade: &Upgrade,
     voters: &[VoterSet],
 ) -> Result<Vec<String>, OperationError> {
-    let (_, fixed) = availability::instance_sets(node, layout).await?;
+    let (_, fixed) = availability::instance_sets(node).await?;
     let group = voters.iter().find(|set| !set.is_redundant()).map(|set| {
         format!(
             "{} has only {} of the 3 voters needed to stay available during a restart",
@@ -146,7 +140,7 @@ async fn check_downtime(
 /// Checks that all nodes respond and have the same new binary, whose hash becomes the target.
 async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -> Result<(), OperationError> {
     let ids = observe::node_ids(node, layout);
-    let query = agent::Question { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
+    let query = agent::ReportRequest { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
     let calls: Vec<_> = ids.iter().map(|id| agent::submit(node, *id, query.clone(), INSPECT_WAIT)).collect();
     for (id, report) in ids.into_iter().zip(join_all(calls).await) {
         let name = observe::member(layout, id).name;
@@ -187,7 +181,6 @@ pub async fn upgrade_service(
         );
         return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
     }
-    check_lock(node, AdminOp::UpgradeService, name, (!request.dry_run).then_some(by)).await?;
     let upgrades = node.catalog().upgrades().await?;
     let is_stuck =
         |it: &&Upgrade| it.service == name && it.progress.paused && it.progress.phase() == Phase::RollingBack;
@@ -210,11 +203,7 @@ pub(super) fn blind_spot(upgrade: &Upgrade, service: &Service) -> Option<String>
     if upgrade.progress.members.is_empty() {
         return Some(format!("service {name} has no instance, so nothing tests the new version"));
     }
-    let Some(workers) = &upgrade.baseline.workers else {
-        return Some(format!(
-            "before cluster version 6, service {name} passes even if its activities fail or it gets no work"
-        ));
-    };
+    let workers = upgrade.baseline.workers.as_ref()?;
     (workers.connected == 0 && upgrade.baseline.requires_workers).then(|| {
         format!(
             "no worker of hub {hub} can be traced to service {name}, so it is judged by those that join during the \
@@ -239,7 +228,7 @@ async fn roll_forward(
         );
         return Err(Coded(&codes::UPGRADE_IN_PROGRESS, detail));
     }
-    let (members, now) = (stuck.progress.members.clone(), node.now());
+    let (members, now) = (stuck.progress.members.clone(), node.time().now());
     let (unjudged, needs_work) = (stuck.progress.unjudged.clone(), stuck.progress.needs_work);
     let progress = Progress {
         members,
@@ -259,7 +248,7 @@ pub(super) async fn prepare(
     service: &Service,
     change: ChangeService,
 ) -> Result<Box<BeginUpgrade>, OperationError> {
-    let layout = Box::pin(node.layout()).await?;
+    let layout = Box::pin(node.layouts().read()).await?;
     upgrade.previous = service.current;
     upgrade.target = service.versions.last().map_or(1, |it| it.number + 1).to_string();
     let seen = observe::of_service(node, &layout, &upgrade, service).await;
@@ -270,18 +259,15 @@ pub(super) async fn prepare(
     // A plan may move the service to another hub, and so take the workers from this one.
     let keeps_hub = change.definition.as_ref().map(|it| &it.hub) == service.definition().map(|it| &it.hub);
     upgrade.baseline.requires_workers &= keeps_hub;
-    if layout.cluster_settings.cluster_version() >= EVIDENCE_SINCE {
-        let mut workers = workers::baseline(node, &upgrade, service).await;
-        workers.hubs.retain(|_| keeps_hub);
-        let foreign =
-            Box::pin(workload::blocked_elsewhere(node, &Scope::of(service), &workers.names)).await?;
-        upgrade.baseline.stuck = upgrade.baseline.stuck.saturating_sub(foreign);
-        // A worker's results are forgotten when it reconnects, so the hub's data counts too.
-        upgrade.progress.needs_work = upgrade.progress.needs_work
-            && (workers.results.iter().any(|it| it.succeeded > 0)
-                || Box::pin(workload::has_done_work(node, &Scope::of(service))).await?);
-        upgrade.baseline.workers = Some(Box::new(workers));
-    }
+    let mut workers = workers::baseline(node, &upgrade, service).await;
+    workers.hubs.retain(|_| keeps_hub);
+    let foreign = Box::pin(workload::blocked_elsewhere(node, &Scope::of(service), &workers.names)).await?;
+    upgrade.baseline.stuck = upgrade.baseline.stuck.saturating_sub(foreign);
+    // A worker's results are forgotten when it reconnects, so the hub's data counts too.
+    upgrade.progress.needs_work = upgrade.progress.needs_work
+        && (workers.results.iter().any(|it| it.succeeded > 0)
+            || Box::pin(workload::has_done_work(node, &Scope::of(service))).await?);
+    upgrade.baseline.workers = Some(Box::new(workers));
     Ok(Box::new(BeginUpgrade { upgrade, change: Some(change) }))
 }
 
@@ -299,7 +285,7 @@ async fn measure(
         ));
     }
     upgrade.baseline = workload::baseline(node, layout, scope).await?;
-    upgrade.began = node.now().into();
+    upgrade.began = node.time().now().into();
     (upgrade.progress.since, upgrade.progress.attempt) = (upgrade.began, upgrade.began);
     Ok(())
 }

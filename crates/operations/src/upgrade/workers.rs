@@ -36,7 +36,7 @@ pub(super) struct Instance<'a> {
 async fn survey(node: &Node, service: &Service, mut query: WorkQuery) -> Survey {
     query.service.clone_from(&service.name);
     query.hub = service.definition().map(|it| it.hub.clone()).unwrap_or_default();
-    let (hosts, mut responding, mut survey) = (node.service_hosts(), Vec::new(), Survey::default());
+    let (hosts, mut responding, mut survey) = (node.layouts().service_hosts(), Vec::new(), Survey::default());
     let calls: Vec<_> = hosts.iter().map(|it| hosting::claims(node, it.id, query.hub.clone())).collect();
     for (claims, host) in join_all(calls).await.into_iter().zip(&hosts) {
         responding.extend(claims.is_some().then_some(host.id));
@@ -73,7 +73,7 @@ fn total(connections: &[&ConnectionWork]) -> [Tally; 3] {
 
 fn hub_ids(node: &Node, connections: &[&ConnectionWork]) -> Vec<u32> {
     let is_served = |hub: &str| connections.iter().any(|it| it.filter.is_some() && it.hub == hub);
-    node.open_hub_list().iter().filter(|it| is_served(it.name())).map(|it| it.id().0).collect()
+    node.hub_registry().list().iter().filter(|it| is_served(it.name())).map(|it| it.id().0).collect()
 }
 
 /// Whether the service may have workers that no instance can claim.
@@ -105,7 +105,7 @@ impl Survey {
         let is_connected = connections.iter().any(|it| it.filter.is_some());
         let work =
             InstanceWork { node: member.name.clone(), version, is_connected, results: total(&connections) };
-        let site = node.service_hosts().into_iter().find(|it| it.id.0 == member.node)?.site;
+        let site = node.layouts().service_hosts().into_iter().find(|it| it.id.0 == member.node)?.site;
         Some(Instance { node: member.node, site, work, connections })
     }
 
@@ -174,7 +174,7 @@ pub(super) async fn observe(node: &Node, upgrade: &Upgrade, service: &Service) -
     let upgraded: Vec<&Member> = progress.members.iter().filter(|it| it.upgraded).collect();
     let stop_timeout = Duration::from_millis(service.definition().map_or(0, |it| it.stop_timeout_ms));
     let has_stopped = progress.stage() == Stage::Observe
-        && node.now().since(progress.since.into()) > stop_timeout + STOP_MARGIN;
+        && node.time().now().since(progress.since.into()) > stop_timeout + STOP_MARGIN;
     let query = WorkQuery {
         upgrade: upgrade.id,
         attempt: super::agent::attempt(upgrade),

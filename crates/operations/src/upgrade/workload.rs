@@ -8,7 +8,7 @@ use api::ServiceInstanceState;
 use control::Layout;
 use control::upgrade::{Verdict, evidence};
 use engine::catalog::services::Service;
-use engine::catalog::upgrade::{Baseline, EVIDENCE_SINCE, Upgrade, WorkerBaseline};
+use engine::catalog::upgrade::{Baseline, Upgrade, WorkerBaseline};
 use engine::partition::StatusName;
 use engine::partition::search::{Period, Search};
 use engine::partition::view::{EntitiesFilter, EntitiesKind};
@@ -67,8 +67,7 @@ struct Sample {
 }
 
 pub(super) async fn baseline(node: &Node, layout: &Layout, scope: &Scope) -> Result<Baseline, Unavailable> {
-    let found = Box::pin(sample(node, layout, scope, node.now().minus(HOUR))).await?;
-    let stores_hubs = *scope == Scope::Cluster && layout.cluster_settings.cluster_version() >= EVIDENCE_SINCE;
+    let found = Box::pin(sample(node, layout, scope, node.time().now().minus(HOUR))).await?;
     Ok(Baseline {
         failed_per_hour: found.failed,
         stuck: found.stuck,
@@ -76,7 +75,7 @@ pub(super) async fn baseline(node: &Node, layout: &Layout, scope: &Scope) -> Res
             && found.unserved.len() <= UNSERVED_MAX,
         unserved: found.unserved.into_keys().take(UNSERVED_MAX).collect(),
         unready: Vec::new(),
-        workers: stores_hubs
+        workers: (*scope == Scope::Cluster)
             .then(|| Box::new(WorkerBaseline { hubs: found.served, ..WorkerBaseline::default() })),
     })
 }
@@ -102,7 +101,7 @@ async fn judge(
     let since = Timestamp::from(upgrade.progress.attempt);
     let (Scope::Service(service), Some(before)) = (scope, &upgrade.baseline.workers) else {
         let found = Box::pin(sample(node, layout, scope, since)).await?;
-        return Ok(compare(upgrade, &found, node.now().since(since)));
+        return Ok(compare(upgrade, &found, node.time().now().since(since)));
     };
     let survey = match workers::observe(node, upgrade, service).await {
         Ok(survey) => survey,
@@ -158,14 +157,14 @@ async fn judge(
 }
 
 fn owner_site(node: &Node, scope: &Scope) -> Option<String> {
-    let hub = node.open_hub_list().into_iter().find(|it| scope.includes(it.name()))?;
+    let hub = node.hub_registry().list().into_iter().find(|it| scope.includes(it.name()))?;
     let lease = hub.lease().borrow().clone();
     lease.filter(|it| !it.is_every_sites()).map(|it| it.owner)
 }
 
 /// Whether a service's hub has an instance or entity that some worker has run.
 pub(super) async fn has_done_work(node: &Node, scope: &Scope) -> Result<bool, Unavailable> {
-    let Some(hub) = node.open_hub_list().into_iter().find(|it| scope.includes(it.name())) else {
+    let Some(hub) = node.hub_registry().list().into_iter().find(|it| scope.includes(it.name())) else {
         return Ok(false);
     };
     let entities =
@@ -175,7 +174,7 @@ pub(super) async fn has_done_work(node: &Node, scope: &Scope) -> Result<bool, Un
 
 /// Whether the named orchestration, or any, has ever had a worker, unlike one with a mistyped name.
 async fn has_run(node: &Node, scope: &Scope, name: Option<&str>) -> Result<bool, Unavailable> {
-    let Some(hub) = node.open_hub_list().into_iter().find(|it| scope.includes(it.name())) else {
+    let Some(hub) = node.hub_registry().list().into_iter().find(|it| scope.includes(it.name())) else {
         return Ok(false);
     };
     let mut search = Search::by_status(|status, _| status != StatusName::Pending);
@@ -213,7 +212,7 @@ async fn blocked_untouched(
 
 /// The name of each held or stuck instance and entity, with its id and that of its parent.
 async fn list_blocked(node: &Node, scope: &Scope) -> Result<Vec<(String, Vec<String>)>, Unavailable> {
-    let Some(hub) = node.open_hub_list().into_iter().find(|it| scope.includes(it.name())) else {
+    let Some(hub) = node.hub_registry().list().into_iter().find(|it| scope.includes(it.name())) else {
         return Ok(Vec::new());
     };
     let blocked = Search::by_status(|_, is_blocked| is_blocked);
@@ -271,7 +270,7 @@ async fn sample(
     let mut failed = Search::by_status(|status, _| status == StatusName::Failed);
     failed.attributes.updated = Period::new(Some(since), None);
     let mut found = Sample::default();
-    let mut hubs = node.open_hub_list();
+    let mut hubs = node.hub_registry().list();
     hubs.retain(|hub| scope.includes(hub.name()));
     for hub in &hubs {
         found.failed += count(hub, &failed).await?;
@@ -281,7 +280,7 @@ async fn sample(
         }
     }
     if *scope == Scope::Cluster {
-        let reports = node.work_reports(&hubs).await;
+        let reports = node.reports().work_reports(&hubs).await;
         for (hub, report) in hubs.iter().zip(reports) {
             if !report.workers.is_empty() {
                 found.served.push(hub.id().0);
@@ -335,7 +334,7 @@ async fn add_unserved(
     hub: &Arc<Hub>,
     found: &mut Sample,
 ) -> Result<(), Unavailable> {
-    for report in node.work_reports(std::slice::from_ref(hub)).await {
+    for report in node.reports().work_reports(std::slice::from_ref(hub)).await {
         found.served.extend((!report.workers.is_empty()).then(|| hub.id().0));
         found
             .unserved
@@ -346,7 +345,7 @@ async fn add_unserved(
     }
     let lease = hub.lease().borrow().clone();
     if let Some(lease) = lease {
-        let open = node.handover_preflight(hub, layout, lease.party()).await;
+        let open = node.leases().handover_preflight(hub, layout, lease.lease_owner()).await;
         if !open.silent.is_empty() {
             return Err(Unavailable::NotLeading);
         }

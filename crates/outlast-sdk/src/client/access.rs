@@ -120,12 +120,6 @@ impl Access {
         self.authorities = Some(roots);
         Ok(self)
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `ca_certificate`")]
-    pub fn authority(self, pem: &str) -> Result<Self, Error> {
-        self.ca_certificate(pem)
-    }
 }
 
 /// Builds the TLS configuration from the given CA certificates, or the system's.
@@ -158,12 +152,5 @@ mod tests {
         assert!(
             access.clone().ca_certificate("").is_err() && access.ca_certificate("no certificate").is_err()
         );
-    }
-
-    #[test]
-    #[expect(deprecated, reason = "released names must keep working")]
-    fn authority_forwards_to_ca_certificate() {
-        let error = Access::token("olt_secret").unwrap().authority("").unwrap_err();
-        assert_eq!(error.to_string(), "invalid request: CA certificate is not valid PEM");
     }
 }

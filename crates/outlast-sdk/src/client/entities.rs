@@ -1,6 +1,4 @@
 //! Client operations on entities: signal, read and list.
-//!
-//! Only orchestrations can call an entity and await the result.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -2,7 +2,7 @@
 //!
 //! - [`start`], [`handle`]: start options and typed results;
 //! - [`instance`], [`query`]: instance metadata and filters;
-//! - [`history`], [`entities`]: histories and entity state;
+//! - [`history`], [`entities`], [`calls`]: histories, entity state and entity calls;
 //! - [`task_hub`]: singletons and app lease takeover;
 //! - `actions`: instance management; `access`: credentials; `link`, `transport`, `connection`, `unary`:
 //!   the network.
@@ -12,9 +12,11 @@
 
 pub(crate) mod access;
 mod actions;
+pub(crate) mod calls;
 mod connection;
 pub(crate) mod entities;
 pub(crate) mod handle;
+mod heartbeats;
 pub(crate) mod history;
 pub(crate) mod instance;
 mod link;

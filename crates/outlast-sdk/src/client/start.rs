@@ -11,10 +11,12 @@ use std::pin::Pin;
 use std::time::SystemTime;
 
 use outlast_proto::durable_task as pb;
+use outlast_proto::worker::{RaiseOrStartRequest, RaiseOrStartResponse};
 
 use super::handle::Handle;
 use super::{Client, wire_trace};
 use crate::error::Error;
+use crate::event::EventWith;
 use crate::time;
 
 /// A start request, sent when awaited. See [`Client::start`].
@@ -160,15 +162,43 @@ impl<O, E> Start<O, E> {
         self.with(|request| request.orchestration_id_reuse_policy = Some(policy))
     }
 
-    async fn send(self) -> Result<Handle<O, E>, Error> {
+    /// Starts the instance unless its [id](Self::id) is in use, and raises an event for it, atomically. Other Durable Task
+    /// servers do not support this.
+    ///
+    /// ```
+    /// # use outlast_sdk::{Client, Error, Named};
+    /// # const CART: Named<String, String> = Named::new("cart");
+    /// # async fn example(client: Client) -> Result<(), Error> {
+    /// let cart = client.start(CART, "ann").id("cart-ann").and_raise("add", "socks").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The start has no id, the instance has ended and is not [replaced](Self::replace_ended), or the request failed.
+    pub async fn and_raise<D>(self, event: impl EventWith<D>, data: D) -> Result<Handle<O, E>, Error> {
+        let ((name, input), (client, start)) = (event.write(data)?, self.into_request()?);
+        let id = start.instance_id.clone();
+        let request = RaiseOrStartRequest { start: Some(start), name, input: Some(input) };
+        let link = &client.link;
+        let answer = link.call("/outlast.v1.Requests/RaiseOrStart", &request, link.deadline).await;
+        let _: RaiseOrStartResponse = answer.map_err(|status| link.error(&status))?;
+        Ok(Handle::new(client, id))
+    }
+
+    fn into_request(self) -> Result<(Client, pb::CreateInstanceRequest), Error> {
         let mut request = self.request?;
         request.tags = self.tags.into_iter().collect();
         request.request_time = Some(time::to_wire(SystemTime::now()));
-        let link = &self.client.link;
+        Ok((self.client, request))
+    }
+
+    async fn send(self) -> Result<Handle<O, E>, Error> {
+        let (client, request) = self.into_request()?;
+        let link = &client.link;
         let answer = link.call("/TaskHubSidecarService/StartInstance", &request, link.deadline).await;
         let answer: pb::CreateInstanceResponse = answer.map_err(|status| link.error(&status))?;
-        let id = answer.instance_id;
-        Ok(Handle::new(self.client, id))
+        Ok(Handle::new(client, answer.instance_id))
     }
 }
 

@@ -27,7 +27,7 @@ use super::random_id;
 use crate::error::Error;
 
 /// Upper bound on a singleton request, however long the lease is.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Must exceed the 30 seconds after which the server aborts a handover.
 const MOVE_MAX: Duration = Duration::from_secs(90);
 /// Far above any valid response.
@@ -158,12 +158,6 @@ impl TaskHub {
         if status.is_success() { Ok(()) } else { Err(refused(status, &body)) }
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `take_over`")]
-    pub async fn bring_here(&self) -> Result<(), Error> {
-        self.take_over().await
-    }
-
     /// The same hub and credential at another node.
     pub(crate) fn at(&self, address: &str) -> Result<Self, Error> {
         let other = Self::new(address)?;
@@ -189,7 +183,7 @@ impl TaskHub {
         }
     }
 
-    async fn send(
+    pub(super) async fn send(
         &self,
         (method, path): (Method, &str),
         body: String,
@@ -494,12 +488,9 @@ mod tests {
     }
 
     #[tokio::test]
-    #[expect(deprecated, reason = "released names must keep working")]
-    async fn bring_here_and_held_remain_usable() {
-        let (hub, requests) = server(&[("200 OK", ""), SEVEN]).await;
-        hub.bring_here().await.expect("the handover succeeds");
+    async fn take_over_calls_makeprimary() {
+        let (hub, requests) = server(&[("200 OK", "")]).await;
+        hub.take_over().await.expect("the handover succeeds");
         assert!(requests.borrow()[0].contains("/makeprimary"));
-        let held: crate::Held = hub.hold("a", 60 * SECOND).await.expect("a response").expect("it is free");
-        assert_eq!(crate::Held::number(&held), 7);
     }
 }

@@ -76,7 +76,7 @@ impl Link {
         tokio::time::timeout(deadline, sent).await.map_err(late)?
     }
 
-    /// Long-polls a read-only call as a series of shorter calls, because proxies often close idle requests
+    /// Long-polls a call that is safe to repeat, as a series of shorter calls, because proxies often close idle requests
     /// after a minute.
     pub(crate) async fn wait<Out: Message + Default>(
         &self,

@@ -173,13 +173,6 @@ impl Worker {
         self
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `idle_timeout`")]
-    #[must_use]
-    pub fn silence_max(self, duration: Duration) -> Self {
-        self.idle_timeout(duration)
-    }
-
     /// Disables work item filters. The worker receives all work and fails items that it has not registered.
     ///
     /// ```
@@ -316,12 +309,5 @@ mod tests {
         let worker = Worker::new("http://localhost:1").activity(payments::charge).activity(refunds::charge);
         let Err(Error::Invalid(message)) = worker.start() else { panic!("one of them would be lost") };
         assert_eq!(message, "two activities are named 'charge': rename one of them");
-    }
-
-    #[test]
-    #[expect(deprecated, reason = "released names must keep working")]
-    fn silence_max_sets_the_idle_timeout() {
-        let timeout = Duration::from_secs(7);
-        assert_eq!(Worker::new("http://localhost:1").silence_max(timeout).limits.silence_max, timeout);
     }
 }

@@ -1,9 +1,9 @@
 //! Runs a server in this process: logging, startup, signals and graceful shutdown.
 //!
-//! `trouble` turns startup and shutdown failures into errors for the user. `launcher` switches binaries in an upgrade.
+//! `errors` turns startup and shutdown failures into errors for the user. `launcher` switches binaries in an upgrade.
 
+mod errors;
 mod launcher;
-mod trouble;
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
@@ -69,12 +69,12 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     let _ignored = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map_err(system)?;
     let server = tokio::select! {
         biased;
-        started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::startup_failure(&error, data))?,
+        started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| errors::startup_failure(&error, data))?,
         () = wait_for_signal(&mut interrupt, &mut terminate) => return Ok(Stopped::Exit(Exit::Interrupted)),
     };
     if server.rejects_all_callers().await {
-        server.stop().await.map_err(|error| trouble::at_the_end(&error.to_string()))?;
-        return Err(trouble::locked_out(data));
+        server.stop().await.map_err(|error| errors::at_the_end(&error.to_string()))?;
+        return Err(errors::locked_out(data));
     }
     let pid = std::process::id();
     let endpoints = Endpoints {
@@ -99,9 +99,9 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     let mut outcome = tokio::select! {
         biased;
         () = wait_for_signal(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
-        () = node.crash_requested() => Err(crash()),
-        said = server.broken() => Err(trouble::broken(&said)),
-        why = server.until_clone() => Err(trouble::cloned(why.code, &why.text)),
+        () = node.faults.crash.notified() => Err(crash()),
+        said = server.broken() => Err(errors::broken(&said)),
+        why = server.until_clone() => Err(errors::cloned(why.code, &why.text)),
         () = agent::run(&node, binaries.clone()) => Ok(Stopped::Restart),
     };
     drop(node);
@@ -115,16 +115,16 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     tokio::select! {
         biased;
         stopped = stop => {
-            let incomplete = stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?;
+            let incomplete = stopped.map_err(|error| errors::at_the_end(&error.to_string()))?;
             if !incomplete.is_empty() {
-                return Err(trouble::backups_incomplete(&incomplete));
+                return Err(errors::backups_incomplete(&incomplete));
             }
         }
         () = wait_for_signal(&mut interrupt, &mut terminate) => {
             print_in_background("second signal received, stopping immediately".to_owned());
             outcome = outcome.map(|_| Stopped::Exit(Exit::Done));
         }
-        () = tokio::time::sleep(timeout) => return Err(trouble::stands_still(timeout)),
+        () = tokio::time::sleep(timeout) => return Err(errors::stands_still(timeout)),
     }
     outcome
 }

@@ -49,6 +49,20 @@ async function repairOneCause() {
   await see("2 instances changed, 0 failed");
 }
 
+async function searchByExpressionAndDownloadTheMatches() {
+  await page.goto("instances");
+  await fill("Where", 'input.startsWith("card")');
+  await press("Search");
+  await see(/no result for 1 of 4 examined.*album/i, ".notice");
+  assert.deepEqual(await listed(), ["a", "b"]);
+  const [download] = await Promise.all([page.waitForEvent("download"), follow("Download CSV")]);
+  const lines = readFileSync(await download.path(), "utf8").trimEnd().split("\n");
+  assert.deepEqual(lines.map((line) => line.split(",")[0]), ['\ufeff"ID"', '"a"', '"b"']);
+  await fill("Where", "input >> 1");
+  await press("Search");
+  await see("column 8");
+}
+
 async function actOnSelectedRows() {
   await page.goto("instances?hub=DEFAULT");
   await see("not a JPEG", "#row-album");
@@ -57,6 +71,8 @@ async function actOnSelectedRows() {
   await page.getByLabel("Select a", { exact: true }).uncheck();
   await press("Suspend…");
   await see(/album\s*Skipped: it is failed/, "tr");
+  await page.goBack();
+  await press("Suspend…");
   await press("Suspend 2 instances");
   await see("2 instances changed, 0 failed");
   await page.goto("instances");
@@ -78,6 +94,13 @@ async function timesAreLocalAndLinksKeepTheirZone() {
   await see(clock(0).replace("T", " "), ".facts");
   await page.goto(link);
   assert.deepEqual(await listed(), ["c", "a", "b", "album"]);
+}
+
+async function aPastedNameFindsAnInstanceThatSaysUntilWhenItWaits() {
+  await api("POST", "hubs/default/instances", { id: "siesta", name: "nap" });
+  await page.goto("instances?name=nap+");
+  await follow("siesta");
+  await see(/next timer is due at \d{4}-/, ".notice");
 }
 
 async function aPhoneNeedsNoScriptAndNoSidewaysScrolling() {
@@ -104,7 +127,9 @@ await run(
   reachTheFailedStepOfAFanOutWithinFourClicks,
   startWorkers,
   repairOneCause,
+  searchByExpressionAndDownloadTheMatches,
   actOnSelectedRows,
   timesAreLocalAndLinksKeepTheirZone,
+  aPastedNameFindsAnInstanceThatSaysUntilWhenItWaits,
   aPhoneNeedsNoScriptAndNoSidewaysScrolling,
 );

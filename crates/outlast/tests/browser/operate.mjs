@@ -12,6 +12,7 @@ const { page, see, follow, press, fill, signIn, checkAccessibility } = await ope
 
 const start = (id, more) => api("POST", "hubs/default/instances", { id, name: "order", ...more });
 const show = (id) => api("GET", `hubs/default/instances/${id}`);
+const offered = (name) => page.getByRole("link", { name, exact: true }).count();
 const status = (text) => see(text, ".heading .badge");
 
 async function act(label, fields = {}) {
@@ -70,7 +71,7 @@ async function handOver() {
 }
 
 async function raiseAnEvent() {
-  await act("Raise event", { "Event name": "packed", Data: "not JSON" });
+  await act("Raise event", { "Event name": "packed ", Data: "not JSON" });
   await see("is not JSON", ".notice");
   assert.equal(await page.locator("textarea").inputValue(), "not JSON");
   await checkAccessibility();
@@ -107,6 +108,7 @@ async function manageAnInstanceNamedDotDot() {
   await act("Terminate");
   await act("Purge");
   await see("Instance purged");
+  await page.waitForURL((url) => !url.searchParams.has("done"));
   assert.equal((await page.goto("instance?id=..")).status(), 404);
 }
 
@@ -159,10 +161,33 @@ async function restoreABackup() {
   await checkAccessibility();
   await press("Start restore");
   await see("Task hub copy is restored");
+  await see("Thaw", ".heading");
   await follow("Inspect instances");
   await see("This task hub is frozen");
   await follow("order-1");
   await see("box 7");
+}
+
+async function undoAPurge() {
+  await show("batch-2/wait");
+  await api("DELETE", "hubs/default/instances/batch-2");
+  await page.goto("purges?id=batch-2");
+  await checkAccessibility();
+  await act("Restore");
+  await see("batch-2 is restored");
+  await page.goto("purges?id=batch-2");
+  await see("Exists again", "tbody");
+}
+
+async function tablesFitAPhone() {
+  const desktop = page.viewportSize();
+  await page.setViewportSize({ width: 375, height: 700 });
+  for (const [path, text] of Object.entries({ schedules: /\d{4}-\d\d-\d\d/, audit: "admin", purges: "batch-2" })) {
+    await page.goto(path);
+    await see(text, "tbody");
+    assert.ok(await page.locator(".scroll").evaluate((it) => it.scrollWidth <= it.clientWidth), path);
+  }
+  await page.setViewportSize(desktop);
 }
 
 async function everyPageIsAccessible() {
@@ -173,7 +198,7 @@ async function everyPageIsAccessible() {
     "partition?id=0": "Leader",
     sites: "west → east",
     backups: "Any time from",
-    recovery: "nothing to recover",
+    recovery: "Thaw copy",
     workers: "Standby",
     entities: "No entities match",
     collections: "stock",
@@ -237,10 +262,28 @@ async function approveAnotherPersonsRequest() {
   const headers = { authorization: `Bearer ${token}` };
   const remove = () => page.request.delete("../api/v1/hubs/copy?final=true&confirm=copy", { headers });
   assert.equal((await remove()).status(), 409);
-  await page.goto("approvals");
-  await act("Approve");
+  await page.goto("./");
+  await follow("See what is requested");
+  await follow("Approve");
+  await see(/Requester\s*requester\s*Operation/, "form .facts");
+  await press("Approve");
   await see("Approved by admin");
   assert.equal((await remove()).status(), 204);
+}
+
+async function filterTheAuditLog() {
+  await page.goto("audit?contains=REQUESTER");
+  await see("requester", "tbody");
+  assert.equal(await page.locator("tbody tr", { hasNotText: "requester" }).count(), 0);
+  assert.match(await (await page.request.get("csv?list=audit&contains=REQUESTER")).text(), /"requester"/);
+}
+
+async function nothingLeadsToAHubThatIsGone() {
+  const { restores } = await api("GET", "restores");
+  await page.goto(`restore?hub=copy&id=${restores[0].id}`);
+  await see("Task hub copy is restored");
+  assert.equal(await offered("Thaw"), 0);
+  assert.equal(await page.locator("nav.menu a[href*=copy]").count(), 0);
 }
 
 async function switchUser(token) {
@@ -252,7 +295,9 @@ async function switchUser(token) {
 async function rolesApply() {
   await switchUser(setup.viewer);
   await page.goto("instance?id=order-2");
-  await act("Rewind");
+  for (const name of ["Rewind", "Purge", "Audit log"]) assert.equal(await offered(name), 0, name);
+  await page.goto("action?verb=instance+rewind&id=order-2");
+  await press("Rewind");
   await see("requires the role client or operator");
   assert.equal((await show("order-2")).status, "failed");
   assert.equal((await page.goto("audit")).status(), 403);
@@ -277,10 +322,14 @@ await run(
   aBulkActionSparesLaterInstances,
   aBulkActionContinuesInBatches,
   restoreABackup,
+  undoAPurge,
+  tablesFitAPhone,
   everyPageIsAccessible,
   drainANode,
   keysZoomAndALostConnection,
   formsFromElsewhereAreRefused,
   approveAnotherPersonsRequest,
+  filterTheAuditLog,
+  nothingLeadsToAHubThatIsGone,
   rolesApply,
 );

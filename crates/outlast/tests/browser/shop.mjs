@@ -19,10 +19,15 @@ async function* order(context, input) {
   return yield context.waitForExternalEvent("packed");
 }
 
+async function* nap(context) {
+  yield context.createTimer(7_200);
+}
+
 export async function startWorkers() {
   for (const hostAddress of setup.grpc) {
     const worker = new TaskHubGrpcWorker({ hostAddress, logger: new NoOpLogger() });
     worker.addOrchestrator(order);
+    worker.addOrchestrator(nap);
     worker.addNamedActivity("reserve", () => "shelf 4");
     worker.addNamedActivity("charge", (_, needsBank) => {
       if (needsBank && bank.isDown) throw new Error("the bank is down");

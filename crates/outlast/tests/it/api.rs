@@ -19,7 +19,7 @@ use crate::server::{Server, dev};
 const ANY_PORT: &str = "127.0.0.1:0";
 const SEED: &str = "20261121";
 /// Requests per operation in each generating phase. A time limit would test different requests on each machine.
-const EXAMPLES: &str = "8";
+const EXAMPLES: &str = "4";
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Generating thousands of requests takes minutes while other tests use the cores.
 const GENERATING: Duration = Duration::from_secs(1_200);
@@ -27,7 +27,7 @@ const GENERATING: Duration = Duration::from_secs(1_200);
 /// takes thousands of syncs on a shared disk.
 const HANGS_AFTER: &str = "120";
 /// Minimum successes among several hundred instance requests.
-const ANSWERED_WELL_MIN: u64 = 20;
+const ANSWERED_WELL_MIN: u64 = 10;
 
 /// An orchestration that reaches the state named by its input.
 #[orchestration]

@@ -192,10 +192,10 @@ fn two_of_three_nodes_resume_once_an_operator_force_ends_recovery_on_one() {
     cluster.kill(1);
 
     let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));
-    let risk = doctor(&["--end-doubt"]).failed_with(REFUSED_FOR_SAFETY);
+    let risk = doctor(&["--force-end-recovery"]).failed_with(REFUSED_FOR_SAFETY);
     assert!(risk.contains("although they were acknowledged") && risk.contains("--yes"), "{risk}");
     assert!(doctor(&[]).succeeded().contains("OL-5005"));
-    let receipt = doctor(&["--end-doubt", "--yes"]).succeeded();
+    let receipt = doctor(&["--force-end-recovery", "--yes"]).succeeded();
     assert!(receipt.contains("recovery ended by force"), "{receipt}");
     assert!(!doctor(&[]).succeeded().contains("OL-5005"));
 

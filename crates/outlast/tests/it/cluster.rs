@@ -17,7 +17,8 @@ use crate::scratch::Scratch;
 use crate::server::{Server, Settings, UNAVAILABLE, outlast};
 use crate::until::{until, until_it_is};
 
-pub(crate) const ORDERS: usize = 200;
+/// Enough to keep several orders in each step. About twenty tests run them, so the number affects the time of the gate.
+pub(crate) const ORDERS: usize = 80;
 /// The hub created while the first node was standalone.
 const ATTIC: &str = "attic";
 
@@ -90,7 +91,8 @@ impl Node {
         command.env("OUTLAST_PLACEMENT__REPLACE_AFTER", "2s");
         if let Some(Site { name, events, silence_max, witness }) = &self.site {
             command.env("OUTLAST_NODE__WITNESS", witness);
-            command.envs([("OUTLAST_LOCATION__SITE", *name), ("OUTLAST_LEASE__SILENCE_MAX", silence_max)]);
+            command
+                .envs([("OUTLAST_LOCATION__SITE", *name), ("OUTLAST_LEASE__FAILOVER_TIMEOUT", silence_max)]);
             command.envs([("OUTLAST_EVENTS__SHOP__HUB", "default"), ("OUTLAST_EVENTS__SHOP__URL", events)]);
             command.env("OUTLAST_EVENTS__SHOP__SECRET", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
         }
@@ -367,14 +369,19 @@ impl Cluster {
 
     /// Moves leadership of a partition of `default`, retrying until the target replica has caught up.
     pub(crate) fn move_leader(&self, partition: &str, to: &str) {
-        self.poll_json(0, &["partition", "show", "default", partition], |shown| {
+        self.move_leader_of("default", partition, to);
+    }
+
+    /// Like [`Self::move_leader`], for any hub.
+    pub(crate) fn move_leader_of(&self, hub: &str, partition: &str, to: &str) {
+        self.poll_json(0, &["partition", "show", hub, partition], |shown| {
             shown["replicas"]
                 .as_array()
                 .into_iter()
                 .flatten()
                 .any(|it| it["node_name"] == to && it["lag"] == 0)
         });
-        self.run_json(0, &["partition", "move-leader", "default", partition, "--to", to]);
+        self.run_json(0, &["partition", "move-leader", hub, partition, "--to", to]);
     }
 
     /// Moves leadership of all partitions of `default` to one node.
@@ -593,13 +600,13 @@ fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
         })
     };
     let on =
-        |verb: &str, node: &str| ["partition", verb, ATTIC, "0", "--on", node].map(str::to_owned).to_vec();
+        |verb: &str, node: &str| ["partition", verb, ATTIC, "0", "--node", node].map(str::to_owned).to_vec();
     let without = |nodes: &[String]| {
         let all = ["n1", "n2", "n3", "n4"].into_iter();
         all.filter(|name| !nodes.iter().any(|node| node == name)).collect::<String>()
     };
     let output =
-        cluster.run_expecting_exit(1, &["partition", "add-replica", ATTIC, "0", "--on", &shown().0[0]], 1);
+        cluster.run_expecting_exit(1, &["partition", "add-replica", ATTIC, "0", "--node", &shown().0[0]], 1);
     assert!(output.contains("OL-2086"), "{output}");
     let (_, before) = shown();
     change(&|nodes| {

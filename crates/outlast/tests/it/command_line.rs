@@ -54,6 +54,19 @@ fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
 }
 
 #[test]
+fn a_token_from_a_pipe_serves_every_request_of_a_command() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    server.run_json(&words("hub create Orders --partitions 1"));
+    let created = server.run_json(&words("credential create ops --role operator"));
+    let mut freeze = server.outlast(&words("hub freeze orders --yes --token-file /dev/stdin"));
+    freeze.write_line(created["token"].as_str().unwrap());
+    freeze.close_stdin();
+    freeze.succeeded();
+    assert_eq!(server.run_json(&words("hub show Orders"))["freezes"], json!(["manual"]));
+}
+
+#[test]
 fn a_cluster_file_declares_the_app_and_limits_of_a_hub() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
@@ -78,8 +91,14 @@ fn a_cluster_file_declares_the_app_and_limits_of_a_hub() {
     assert_eq!(limits["max_work_item"], Value::Null);
     assert_eq!(
         limits["activities"],
-        json!([{ "name": "x", "max_concurrent": 2, "rate": null, "timeout": null }])
+        json!([{ "name": "x", "after_backup": false, "max_concurrent": 2, "rate": null, "timeout": null }])
     );
+
+    let limits =
+        apply("fair_by_tag = 'tenant'\npriority_by_tag = 'p'\nactivities = { x.heartbeat_timeout = 30 }");
+    assert_eq!([&limits["fair_by_tag"], &limits["activities"][0]["heartbeat_timeout"]], ["tenant", "30s"]);
+    let limits = apply("fair_by_tag = ''");
+    assert_eq!([&limits["fair_by_tag"], &limits["priority_by_tag"]], [&Value::Null, &json!("p")]);
 
     write("[hubs.A]");
     assert!(server.outlast(&plan).succeeded().contains("differs from task hub a only in case"));

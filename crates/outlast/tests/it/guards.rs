@@ -24,7 +24,7 @@ fn backed_up(scratch: &Scratch, store: &str) -> Server {
 }
 
 /// Plans a specification, and returns the command that applies it.
-fn plan(server: &Server, scratch: &Scratch, specification: &str) -> String {
+pub(crate) fn plan(server: &Server, scratch: &Scratch, specification: &str) -> String {
     let file = scratch.join("cluster.toml");
     std::fs::write(&file, specification).expect("the directory is writable");
     let command = format!("cluster apply {}", file.display());
@@ -83,9 +83,9 @@ fn reducing_a_backup_or_replacing_histories_waits_for_a_second_person() {
     let server = backed_up(&scratch, &store);
     run(&server, "--hub orders instance terminate order-1 --yes");
     server.poll_json(&words("--hub orders instance show order-1"), |it| it["status"] == "terminated");
-    run(&server, &plan(&server, &scratch, "second_person = true"));
+    run(&server, &plan(&server, &scratch, "two_person_approval = true"));
     run(&server, &format!("backup enable orders --to {store} --keep 8d"));
-    let shorter = format!("[hubs.orders]\nbackup = {{ to = '{store}', keep_days = 2 }}");
+    let shorter = format!("[hubs.orders]\nbackup = {{ to = '{store}', keep = '2d' }}");
     let attempts = [
         "backup disable orders --yes",
         &format!("backup enable orders --to {store} --keep 1d"),
@@ -122,7 +122,7 @@ fn a_restore_whose_hub_changed_while_it_waited_for_approval_needs_a_new_preview(
             run(&server, &format!("credential create {name} --role operator --role recovery-admin"));
         created["token"].as_str().expect("a token").to_owned()
     });
-    run(&server, &plan(&server, &scratch, "second_person = true"));
+    run(&server, &plan(&server, &scratch, "two_person_approval = true"));
     let by_ann = |line: &str, body| call(&server, Some(ann.as_str()), line, body);
     let preview = || {
         let hubs = json!({ "hubs": [{ "hub": "orders", "replace": true }] });
@@ -173,7 +173,7 @@ fn drill_cleanup_removes_its_renamed_hub_but_not_a_similar_hub_or_its_backup() {
         run(&server, &format!("backup create {name}"));
     }
     run(&server, &format!("hub restore {hub} --replace --yes"));
-    run(&server, &plan(&server, &scratch, "locked = true\nsecond_person = true"));
+    run(&server, &plan(&server, &scratch, "locked = true\ntwo_person_approval = true"));
     refused(&server, &format!("hub delete {similar} --yes"), LOCKED);
 
     run(&server, "drill abort 1");

@@ -48,7 +48,8 @@ fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
     }
     until_it_is(|| server.get("/api/v1/health"), |it| it.contains("OL-3040") && it.contains("[worker 127."));
     until_it_is(|| server.get("/metrics"), |it| it.contains(r#"outlast_instances_held{hub="default"} 4"#));
-    until_it_is(|| server.get("/ui/instance?hub=default&id=throws"), |it| it.contains("&lt;missing&gt;"));
+    let page = || server.get("/ui/instance?hub=default&id=throws");
+    until_it_is(page, |it| it.contains("&lt;missing&gt;") && it.contains(">Held<"));
     server.run_json(&words("instance terminate cancelled --yes"));
     server.run_json(&words("instance purge cancelled --yes"));
     for (status, count) in [("held", 3), ("running", 4), ("stuck", 0)] {

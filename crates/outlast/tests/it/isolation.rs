@@ -52,7 +52,8 @@ fn limits_are_validated_merged_and_kept_across_a_restart() {
         assert!(error.contains(field), "{error}");
     }
     server.kill_and_restart();
-    let mail = json!({"name": "mail", "max_concurrent": 2, "rate": "30/m", "timeout": "90s"});
+    let mail =
+        json!({"name": "mail", "max_concurrent": 2, "rate": "30/m", "timeout": "90s", "after_backup": false});
     assert_eq!(server.run_json(&limit(""))["activities"], json!([mail]));
     server.run_json(&["instance", "resume", "large"]);
     scenario("resumed", &server.grpc());

@@ -42,8 +42,8 @@ pub(crate) fn shell(dir: &Path, server: &str, script: &str) -> Program {
 /// The page's settings, with any free ports and nothing that another machine could reach.
 fn at_loopback(settings: &str) -> String {
     let settings = settings
-        .replace(r#"["0.0.0.0:4001"]"#, "[]\ngrpc.listen_guarded = [\"127.0.0.1:0\"]")
-        .replace(r#":4002", "0.0.0.0:4443"]"#, ":0\"]\nhttp.listen_guarded = [\"127.0.0.1:0\"]");
+        .replace(r#"["0.0.0.0:4001"]"#, "[]\ngrpc.listen_tls = [\"127.0.0.1:0\"]")
+        .replace(r#":4002", "0.0.0.0:4443"]"#, ":0\"]\nhttp.listen_tls = [\"127.0.0.1:0\"]");
     assert!(!settings.contains("0.0.0.0"), "the page has other addresses: {settings}");
     settings
 }
@@ -116,9 +116,9 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     let mark = server.outlast(&["--quiet", "-o", "ids", "audit", "verify"]).succeeded();
     assert_eq!(server.run_json(&["credential", "revoke", "ann", "--yes"])["name"], "ann");
     assert!(shell(&dir, "", &elsewhere).failed_with(3).contains("OL-2070"));
-    server.run_json(&["audit", "verify", "--through", &mark]);
+    server.run_json(&["audit", "verify", "--checkpoint", &mark]);
     let forged = mark.replace(':', ":00");
-    assert!(server.outlast(&["audit", "verify", "--through", &forged]).failed_with(8).contains("OL-2074"));
+    assert!(server.outlast(&["audit", "verify", "--checkpoint", &forged]).failed_with(8).contains("OL-2074"));
 
     two_people_are_needed(&dir, &server.http(), &elsewhere);
     assert!(server.stop().success());
@@ -127,7 +127,7 @@ fn new_user_exposes_a_node_by_following_the_guide() {
 /// Checks two-person approval of irreversible operations once a plan enables it. `elsewhere` is ann's `hub list`.
 fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     let alone = "for name in bob cid; do outlast credential create $name --role operator --role recovery-admin > $name.token; done
-        echo 'second_person = true' > two.toml
+        echo 'two_person_approval = true' > two.toml
         outlast cluster apply two.toml --plan $(outlast -o ids cluster apply two.toml)
         outlast hub create old --partitions 1
         outlast hub delete old --yes";
@@ -139,11 +139,11 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     let remove = "outlast hub remove old --confirm old";
     assert!(by("bob", remove).failed_with(5).contains("OL-2083"), "it needs two-person approval");
     assert!(
-        by("bob", "outlast approval give 1").failed_with(1).contains("OL-2084"),
+        by("bob", "outlast approval approve 1").failed_with(1).contains("OL-2084"),
         "the approver must differ"
     );
     assert!(by("cid", "outlast approval list").succeeded().contains("remove-hub"));
-    by("cid", "outlast approval give 1").succeeded();
+    by("cid", "outlast approval approve 1").succeeded();
     by("bob", remove).succeeded();
 
     by("bob", "outlast backup enable orders --to $PWD/store").succeeded();

@@ -57,7 +57,7 @@ fn partly_failed_batch_reports_what_was_done() {
     let output =
         server.outlast(&["instance", "terminate", "first", "none", "last", "-y"]).failed_with(NOT_FOUND);
     contains(&output, &["first", "last", "not found: \"none\"", "2 of 3 succeeded; 1 not found"]);
-    let dry = server.outlast(&["lease", "silence", "default", "5s", "--dry-run"]).succeeded();
+    let dry = server.outlast(&["lease", "failover-timeout", "default", "5s", "--dry-run"]).succeeded();
     contains(&dry, &["nothing was changed"]);
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
     server.outlast(&["instance", "list", "--limit", "0"]).failed_with(USAGE);
@@ -66,10 +66,10 @@ fn partly_failed_batch_reports_what_was_done() {
 #[test]
 fn revoking_a_credential_or_rebuilding_a_replica_needs_confirmation() {
     let explained = |command: &str| Program::start(outlast().arg("--explain").args(command.split(' ')));
-    for command in ["credential revoke ann", "partition rebuild default 0 --on a"] {
+    for command in ["credential revoke ann", "partition rebuild default 0 --node a"] {
         contains(&explained(command).failed_with(REFUSED_FOR_SAFETY), &["--yes"]);
     }
-    explained("partition rebuild default 0 --on a --dry-run").succeeded();
+    explained("partition rebuild default 0 --node a --dry-run").succeeded();
 }
 
 #[test]
@@ -201,14 +201,12 @@ fn offline_commands_use_the_configured_data_directory() {
 #[test]
 fn config_show_lists_a_renamed_setting_under_both_keys_in_json() {
     let mut show = outlast();
-    show.args(["config", "show", "-o", "json"]).env("OUTLAST_PEERS__SILENCE_MAX", "7s");
+    show.args(["config", "show", "-o", "json"]).env("OUTLAST_PEERS__FAILURE_TIMEOUT", "7s");
     let document: serde_json::Value =
         serde_json::from_str(&Program::start(&mut show).succeeded()).expect("valid JSON");
     let settings = document["settings"].as_array().expect("a list of settings");
     let find = |key: &str| settings.iter().find(|item| item["setting"] == key).expect(key);
     assert_eq!(find("peers.failure_timeout")["value"], "7s");
-    assert_eq!(find("peers.silence_max")["value"], "7s");
-    assert_eq!(find("peers.silence_max")["alias_of"], "peers.failure_timeout");
 }
 
 #[test]
@@ -222,8 +220,8 @@ fn offline_commands_have_reliable_output_for_scripts() {
         "cluster init",
         "cluster token",
         "cluster certificate a.example",
-        "cluster new-authority new.pem",
-        "cluster take-authority new.pem --keep-key",
+        "cluster create-ca new.pem",
+        "cluster install-ca new.pem --keep-key",
         "explain OL-2010",
     ] {
         contains(&run(&line.split(' ').collect::<Vec<_>>()).succeeded(), &["\"schema\": 1"]);
@@ -269,7 +267,7 @@ fn interrupted_write_reports_an_unknown_outcome() {
 
 #[test]
 fn interrupted_dry_run_reports_no_change() {
-    for command in ["node drain a", "lease silence default 5s", "lease take-over default"] {
+    for command in ["node drain a", "lease failover-timeout default 5s", "lease take-over default"] {
         let mute = TcpListener::bind(ANY_PORT).expect("some port is free");
         let address = mute.local_addr().expect("it is bound").to_string();
         let mut dry = Program::start(
@@ -382,15 +380,7 @@ fn each_setting_is_shown_with_its_source() {
 fn work_without_a_worker_is_reported_everywhere() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    server.run_json(&[
-        "instance",
-        "start",
-        "nobody-runs-this",
-        "--id",
-        "lonely",
-        "--orchestration-version",
-        "7",
-    ]);
+    server.run_json(&["instance", "start", "nobody-runs-this", "--id", "lonely", "--version", "7"]);
     let output = server.outlast(&["instance", "show", "lonely"]).succeeded();
     contains(&output, &["nobody-runs-this", "\"7\"", "none is connected"]);
     let output = server.outlast(&["status"]).succeeded();
@@ -451,7 +441,7 @@ fn more_connections_than_file_descriptors_block_neither_the_wal_nor_the_cli() {
     let _crowd: Vec<_> = (0..256).map(|_| TcpStream::connect(server.grpc()).expect("it listens")).collect();
     until_it_is(|| server.log(), |log| log.contains("of 256 file descriptors"));
     // Enough for the log to need new files.
-    let input = format!("{:?}", "x".repeat(60_000));
+    let input = format!("{:?}", runtime::testing::noise(1, 60_000));
     for _ in 0..40 {
         server.run_json(&["instance", "start", "nobody-runs-this", "--input", &input]);
     }

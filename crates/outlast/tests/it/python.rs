@@ -47,6 +47,13 @@ scenarios!(with_kills python "scenarios.py", every_scenario_has_a_test:
     history_tells_the_whole_story,
 );
 
+#[test]
+fn continue_as_new_costs_no_more_per_event_when_ten_times_as_many_wait() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    Program::start(python("backlogs.py").args([server.grpc(), server.http()])).succeeded();
+}
+
 scenarios!(python "tokens.py", every_wrong_answer_has_a_test:
     an_answer_given_twice_counts_once,
     an_answer_to_an_earlier_turn_is_refused,
@@ -86,7 +93,7 @@ scenarios!(with_kills python "versions.py", every_choice_of_a_worker_has_a_test:
 );
 
 #[test]
-fn thousands_of_lists_at_once_are_all_answered_through_a_gateway() {
+fn lists_beyond_the_concurrency_limit_wait_and_are_answered_through_a_gateway() {
     let cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
     cluster.move_leaders("n2");

@@ -19,7 +19,7 @@ use crate::scratch::Scratch;
 use crate::server::Server;
 use crate::until::until_it_is;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = crate::program::DEADLINE;
 const HUB: &str = "default";
 const GO: Event<u32> = Event::new("go");
 

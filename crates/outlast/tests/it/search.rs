@@ -44,7 +44,7 @@ pub(crate) fn populate(server: &Server) -> (Running, Runtime) {
         r#"start invoice --id .. --input "packing" --tag tenant=a --tag city=Paris,FR"#,
         r#"start invoice --id a/b --input "shipping" --tag tenant=a"#,
         r#"start invoice --id unpaid --input "declined" --tag tenant=ab"#,
-        "start refund --id refund-1 --orchestration-version 2 --tag tenant=b",
+        "start refund --id refund-1 --version 2 --tag tenant=b",
     ] {
         run_json(server, line);
     }
@@ -60,6 +60,10 @@ pub(crate) fn assert_filters(server: &Server, options: &str) {
     for (filter, expected) in [
         (by_cause.as_str(), "unpaid"),
         ("--cause 0000000000000000", ""),
+        (r#"--where input=="packing"||status=="failed"&&name=="invoice""#, ".. unpaid"),
+        (r#"--where tags.tenant=="a"&&custom_status=="Prüfung""#, ".."),
+        (r#"--name invoice --where status_changed>created&&name=="invoice""#, ".. a/b unpaid"),
+        (r#"--where input.startsWith("ship")"#, "a/b"),
         ("--name invoice", ".. a/b unpaid"),
         ("--name invoice --status failed", "unpaid"),
         ("--version 2", "refund-1"),
@@ -140,7 +144,7 @@ fn assert_bulk_actions(server: &Server) {
 fn assert_purge_needs_approval(server: &Server) {
     let scratch = Scratch::new();
     let file = scratch.join("cluster.toml").display().to_string();
-    std::fs::write(&file, "second_person = true").expect("the directory is writable");
+    std::fs::write(&file, "two_person_approval = true").expect("the directory is writable");
     let plan = server.run_json(&["cluster", "apply", &file]);
     server.run_json(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().expect("a plan has an id")]);
     let refusal = server.outlast(&words("purge --name invoice --yes")).failed_with(NOT_CONFIRMED);

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use engine::catalog::{Party, WorkerGrant};
+use engine::catalog::{Lease, LeaseOwner, LeasePolicy, PlaceRule, WorkerGrant};
 
 use super::offer::{Kind, PerKind};
 use super::size::SizeLimit;
 
 /// The work that a worker accepts.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Filter {
     /// Everything: the worker named nothing.
     Everything,
@@ -48,7 +48,7 @@ impl Eligibility {
 
 /// Selects workers by site, app and trust.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub struct Whose {
+pub struct WorkerFilter {
     /// The required site; `None` for any.
     pub site: Option<String>,
     /// The required app; `None` for any.
@@ -57,6 +57,9 @@ pub struct Whose {
     pub first: Option<String>,
     /// Restricts the selection to trusted workers; `None` trusts all.
     pub trusted: Option<Trusted>,
+    /// Sites whose workers are left out.
+    #[serde(default)]
+    pub drained: Vec<String>,
 }
 
 /// Workers that may run activities which need not run at the owner's site.
@@ -69,18 +72,58 @@ pub struct Trusted {
     pub grants: Arc<[WorkerGrant]>,
 }
 
-impl Whose {
+impl WorkerFilter {
+    /// The workers that receive a hub's turns.
+    pub fn of_lease(lease: &Lease) -> Self {
+        Self::of_owner(&lease.policy, lease.lease_owner())
+    }
+
+    /// The workers that receive the turns of a hub that `owner` owns.
+    pub fn of_owner(policy: &LeasePolicy, owner: LeaseOwner<'_>) -> Self {
+        let owners = Self::from(owner);
+        if policy.is_every_sites() {
+            Self { site: None, drained: policy.drained.clone(), ..owners }
+        } else {
+            owners
+        }
+    }
+
+    /// The workers that may take this work. `grants` are those of the policy, which filters share.
+    pub fn of_work(
+        (policy, grants): (&LeasePolicy, &Arc<[WorkerGrant]>),
+        owner: LeaseOwner<'_>,
+        kind: Kind,
+        name: &str,
+    ) -> Self {
+        let owners = Self::of_owner(policy, owner);
+        if kind != Kind::Activity {
+            return owners;
+        }
+        let (first, site) = match policy.place_of(name) {
+            (PlaceRule::Owner, _) => return owners,
+            (PlaceRule::PreferOwner, _) => (owners.site, None),
+            (PlaceRule::EverySite, _) => (None, None),
+            (PlaceRule::OneSite, site) => (None, Some(site.to_owned())),
+        };
+        let trusted = (!policy.is_every_sites())
+            .then(|| Trusted { home: owner.site.to_owned(), grants: Arc::clone(grants) });
+        Self { app: owners.app, first, site, trusted, drained: owners.drained }
+    }
+
     /// Whether this selects a worker of this site and app.
     pub fn includes(&self, site: &str, app: &str) -> bool {
-        self.site.as_ref().is_none_or(|own| own == site)
+        self.has_site(site)
             && self.app.as_ref().is_none_or(|own| own == app)
             && self.trusts(site, |grant| grant.includes(site, app))
     }
 
     /// Whether this can select any worker at the site.
     pub fn may_be_at(&self, site: &str) -> bool {
-        self.site.as_ref().is_none_or(|own| own == site)
-            && self.trusts(site, |grant| grant.site.is_empty() || grant.site == site)
+        self.has_site(site) && self.trusts(site, |grant| grant.site.is_empty() || grant.site == site)
+    }
+
+    fn has_site(&self, site: &str) -> bool {
+        self.site.as_ref().is_none_or(|own| own == site) && self.drained.iter().all(|drained| drained != site)
     }
 
     fn trusts(&self, site: &str, is_granted: impl Fn(&WorkerGrant) -> bool) -> bool {
@@ -89,10 +132,10 @@ impl Whose {
 }
 
 /// Selects an owner's workers. A hub that names no app accepts every app.
-impl From<Party<'_>> for Whose {
-    fn from(owner: Party<'_>) -> Self {
+impl From<LeaseOwner<'_>> for WorkerFilter {
+    fn from(owner: LeaseOwner<'_>) -> Self {
         let app = Some(owner.app).filter(|app| !app.is_empty());
-        Self { site: Some(owner.site.to_owned()), app: app.map(str::to_owned), first: None, trusted: None }
+        Self { site: Some(owner.site.to_owned()), app: app.map(str::to_owned), ..Self::default() }
     }
 }
 
@@ -100,6 +143,19 @@ impl From<Party<'_>> for Whose {
 pub type Names = BTreeMap<String, BTreeSet<String>>;
 
 impl Filter {
+    /// The kinds, names and versions that it lists, with "" for any version.
+    pub fn declared(&self) -> Vec<(Kind, &str, &str)> {
+        let Self::Named { turns, activities, batches } = self else { return Vec::new() };
+        let mut declared = Vec::new();
+        for (kind, names) in Kind::ALL.into_iter().zip([turns, activities, batches]) {
+            for (name, versions) in names {
+                let versions = versions.iter().map(String::as_str).chain(versions.is_empty().then_some(""));
+                declared.extend(versions.map(|version| (kind, name.as_str(), version)));
+            }
+        }
+        declared
+    }
+
     /// Whether a worker with this filter takes work of this name and version ("" for none).
     pub fn accepts(&self, kind: Kind, name: &str, version: &str) -> bool {
         match self {

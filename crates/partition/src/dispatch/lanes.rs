@@ -9,12 +9,15 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 
-use super::fair_queue::{FairQueue, Flow, Place};
-use super::filter::{Eligibility, Whose};
+use super::filter::{Eligibility, WorkerFilter};
+use super::lane_queue::{Candidate, Claimant, End, LaneQueue, Position, Rotation, Share};
 use super::offer::{Kind, PerKind};
 use super::quota::ISOLATION;
 use super::size::{ItemSize, SizeLimit};
 use super::slot_table::{SlotTable, slot_ids};
+
+/// Lanes that are compared for one delivery, if tags order the work.
+const LANES_COMPARED_MAX: usize = 1_000;
 
 /// Identifies a worker's stream. Never reused within a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,11 +41,11 @@ pub(super) struct LaneKey {
     pub(super) name: String,
     pub(super) version: String,
     /// The workers that may take it.
-    pub(super) whose: Whose,
+    pub(super) worker_filter: WorkerFilter,
     pub(super) restriction: Option<Restriction>,
 }
 
-/// A condition on an item's next delivery, learned from an earlier one.
+/// A condition on an item's next delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Restriction {
     /// It may crash workers, and needs the isolation permit.
@@ -51,6 +54,8 @@ pub(super) enum Restriction {
     Responsive,
     /// It needs a worker that accepts its size.
     Large { size: ItemSize, hub_limit: usize },
+    /// The entry that scheduled it must be restorable first. Such a lane is always blocked.
+    Backup,
 }
 
 impl LaneKey {
@@ -63,23 +68,28 @@ impl LaneKey {
         self.restriction == Some(Restriction::Isolated)
     }
 
+    pub(super) fn awaits_backup(&self) -> bool {
+        self.restriction == Some(Restriction::Backup)
+    }
+
     fn is_blocked_by(&self, exhausted: &BTreeSet<String>) -> bool {
         self.activity().is_some_and(|name| exhausted.contains(name))
             || self.is_isolated() && exhausted.contains(ISOLATION)
+            || self.awaits_backup()
     }
 }
 
 impl Eligibility {
     fn accepts(&self, key: &LaneKey) -> bool {
         let is_suitable = match key.restriction {
-            None | Some(Restriction::Isolated) => true,
+            None | Some(Restriction::Isolated | Restriction::Backup) => true,
             Some(Restriction::Responsive) => !self.is_stalled,
             Some(Restriction::Large { size, hub_limit }) => self.size.fits(size, hub_limit),
         };
         let rejected = self.rejects.of(key.kind).get(&key.name);
         is_suitable
             && !rejected.is_some_and(|versions| versions.contains(&key.version))
-            && key.whose.includes(&self.site, &self.app)
+            && key.worker_filter.includes(&self.site, &self.app)
             && self.takes((key.kind, &key.name, &key.version))
     }
 
@@ -90,19 +100,10 @@ impl Eligibility {
     }
 }
 
-/// Which end of a lane an item goes to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    /// For a redelivery.
-    Front,
-    /// For a new item.
-    Back,
-}
-
 #[derive(Debug)]
 struct Lane {
     key: LaneKey,
-    waiting: FairQueue<ItemId>,
+    waiting: LaneQueue<ItemId>,
     /// A quota is exhausted, so no worker gets its items.
     is_blocked: bool,
     /// Items of this lane in any state. The lane is removed with the last one.
@@ -113,6 +114,8 @@ struct Lane {
     short: BTreeSet<PartitionId>,
     /// The lane's length at the last drop.
     full: usize,
+    /// Deliveries until the dropped offers are requested again. Other tenants can keep the length from halving.
+    refill_in: usize,
 }
 
 #[derive(Debug)]
@@ -127,6 +130,7 @@ struct Class {
     /// The last lane of this round. New lanes have higher ids, and would otherwise prolong the round forever.
     round_end: PerKind<LaneId>,
     stream_turn: PerKind<StreamId>,
+    tenant_turn: PerKind<Rotation>,
 }
 
 /// A worker and its slot usage by kind.
@@ -204,6 +208,10 @@ pub(super) struct Lanes {
     creations: PerKind<BTreeMap<u8, usize>>,
     /// Activity lanes created so far.
     activity_lanes: u32,
+    /// Turns and activities have shares.
+    pub(super) is_by_tenant: bool,
+    /// Items taken from lanes so far.
+    served: u64,
 }
 
 /// The next element of `set` after `turn`, wrapping around. Stores it in `turn`.
@@ -286,9 +294,10 @@ impl Lanes {
         if key.kind == Kind::Activity {
             self.vary_turns(&classes);
         }
-        let (waiting, short) = (FairQueue::default(), BTreeSet::new());
+        let (waiting, short) = (LaneQueue::default(), BTreeSet::new());
         let is_blocked = key.is_blocked_by(&self.exhausted);
-        let lane = Lane { key: key.clone(), waiting, is_blocked, members: 1, classes, short, full: 0 };
+        let lane =
+            Lane { key: key.clone(), waiting, is_blocked, members: 1, classes, short, full: 0, refill_in: 0 };
         let id = self.lanes.insert(lane);
         self.lane_ids.insert(key, id);
         id
@@ -319,19 +328,17 @@ impl Lanes {
     }
 
     /// Queues an item in its lane, and returns its position.
-    pub(super) fn wait(&mut self, id: LaneId, item: ItemId, end: End, flow: Option<Flow>) -> Place {
-        let Some(lane) = self.lanes.get_mut(&id) else { return Place::default() };
+    pub(super) fn wait(&mut self, id: LaneId, item: ItemId, end: End, claimant: Claimant) -> Position {
+        let Some(lane) = self.lanes.get_mut(&id) else { return Position::default() };
         let before = lane.waiting.len();
-        let place = match end {
-            End::Front => lane.waiting.push_front(item),
-            End::Back => lane.waiting.push_back(item, flow),
-        };
+        lane.waiting.is_limited |= lane.is_blocked;
+        let place = lane.waiting.push(item, end, claimant, self.served);
         self.measure(id, before);
         place
     }
 
     /// Takes a waiting item out of its lane.
-    pub(super) fn withdraw(&mut self, id: LaneId, place: Place) {
+    pub(super) fn withdraw(&mut self, id: LaneId, place: Position) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         let before = lane.waiting.len();
         lane.waiting.remove(place);
@@ -351,8 +358,9 @@ impl Lanes {
         if (length == 0) != (before == 0) {
             lane.update_ready(id, &mut self.classes);
         }
-        if length <= lane.full / 2 {
+        if !lane.short.is_empty() && (length <= lane.full / 2 || lane.refill_in == 0) {
             self.missed.append(&mut lane.short);
+            lane.waiting.forget_misses();
         }
     }
 
@@ -367,18 +375,28 @@ impl Lanes {
         Some((*length, *id, self.lanes.get(id)?.waiting.last()?))
     }
 
-    /// Records that a partition's offer was dropped from a lane of this length. It is requested again once the length
-    /// has halved.
-    pub(super) fn miss(&mut self, id: LaneId, partition: PartitionId, length: usize) {
+    /// A lane's last item, if a new one with this share would be served before it.
+    pub(super) fn last_behind(&self, id: LaneId, share: Share) -> Option<ItemId> {
+        self.lanes.get(&id)?.waiting.last_behind(share)
+    }
+
+    /// Records that a partition's offer was dropped from a lane of this length. It is requested again once half of
+    /// that has left the lane.
+    pub(super) fn miss(&mut self, id: LaneId, partition: PartitionId, share: Share, length: usize) {
         if let Some(lane) = self.lanes.get_mut(&id) {
+            let half = length.div_ceil(2);
+            lane.refill_in = if lane.short.is_empty() { half } else { lane.refill_in.min(half) };
             lane.short.insert(partition);
+            lane.waiting.miss(share);
             lane.full = length;
         }
     }
 
-    /// Whether the lane has older dropped offers. If so, this partition's are requested again with them.
-    pub(super) fn miss_too(&mut self, id: LaneId, partition: PartitionId) -> bool {
-        let Some(lane) = self.lanes.get_mut(&id).filter(|lane| !lane.short.is_empty()) else { return false };
+    /// Whether the lane has older dropped offers with this share. If so, this partition's are requested with them.
+    pub(super) fn miss_too(&mut self, id: LaneId, partition: PartitionId, share: Share) -> bool {
+        let lane =
+            self.lanes.get_mut(&id).filter(|it| !it.short.is_empty() && it.waiting.may_have_missed(share));
+        let Some(lane) = lane else { return false };
         lane.short.insert(partition);
         true
     }
@@ -395,13 +413,16 @@ impl Lanes {
     /// A worker for an item of this lane, if possible other than `avoid` and at the preferred site.
     pub(super) fn worker_for(&mut self, id: LaneId, avoid: Option<StreamId>) -> Option<StreamId> {
         let lane = self.lanes.get_mut(&id).filter(|lane| !lane.is_blocked)?;
-        let first = lane.key.whose.first.clone();
+        let first = lane.key.worker_filter.first.clone();
         let at_first = first.and_then(|site| lane.next_worker(&mut self.classes, (avoid, Some(&site))));
         at_first.or_else(|| lane.next_worker(&mut self.classes, (avoid, None)))
     }
 
     /// The next item for a worker of this class; lanes take turns.
     pub(super) fn item_for(&mut self, class: ClassId, kind: Kind) -> Option<ItemId> {
+        if self.is_by_tenant && kind != Kind::Batch {
+            return self.item_by_tenant(class, kind);
+        }
         let class = self.classes.get_mut(&class)?;
         let (ready, turn, end) =
             (class.ready.of(kind), class.lane_turn.of_mut(kind), class.round_end.of_mut(kind));
@@ -412,11 +433,29 @@ impl Lanes {
         self.pop(id)
     }
 
+    /// Within the first priority, tenants take turns, and then each tenant's lanes.
+    fn item_by_tenant(&mut self, class: ClassId, kind: Kind) -> Option<ItemId> {
+        let class = self.classes.get_mut(&class)?;
+        let (ready, turn, rotation) =
+            (class.ready.of(kind), class.lane_turn.of_mut(kind), class.tenant_turn.of_mut(kind));
+        let lanes = (0..ready.len().min(LANES_COMPARED_MAX)).filter_map(|_| next_around(ready, turn, None));
+        let (candidate, id) =
+            lanes.filter_map(|id| Some((self.lanes.get(&id)?.waiting.candidate(rotation)?, id))).min()?;
+        rotation.advance(candidate);
+        self.take(id, Some(candidate))
+    }
+
     /// Takes the next item out of a lane.
     pub(super) fn pop(&mut self, id: LaneId) -> Option<ItemId> {
+        self.take(id, None)
+    }
+
+    fn take(&mut self, id: LaneId, candidate: Option<Candidate>) -> Option<ItemId> {
         let lane = self.lanes.get_mut(&id)?;
         let before = lane.waiting.len();
-        let item = lane.waiting.pop()?;
+        self.served += 1;
+        let item = lane.waiting.pop(candidate, self.served)?;
+        lane.refill_in = lane.refill_in.saturating_sub(1);
         self.measure(id, before);
         Some(item)
     }
@@ -426,10 +465,10 @@ impl Lanes {
         if quota == ISOLATION {
             return self.lane_ids.iter().filter(|(key, _)| key.is_isolated()).map(|(_, id)| *id).collect();
         }
-        let (name, version, owner) = (quota.to_owned(), String::new(), Whose::default());
-        let lanes = self
-            .lane_ids
-            .range(LaneKey { kind: Kind::Activity, name, version, whose: owner, restriction: None }..);
+        let (name, version, owner) = (quota.to_owned(), String::new(), WorkerFilter::default());
+        let lanes = self.lane_ids.range(
+            LaneKey { kind: Kind::Activity, name, version, worker_filter: owner, restriction: None }..,
+        );
         lanes.take_while(|(key, _)| key.activity() == Some(quota)).map(|(_, id)| *id).collect()
     }
 
@@ -443,6 +482,7 @@ impl Lanes {
         for id in self.of_quota(quota) {
             let Some(lane) = self.lanes.get_mut(&id) else { continue };
             lane.is_blocked = lane.key.is_blocked_by(&self.exhausted);
+            lane.waiting.is_limited |= lane.is_blocked;
             lane.update_ready(id, &mut self.classes);
         }
     }
@@ -459,7 +499,7 @@ impl Lanes {
     }
 
     /// The size limits of these workers.
-    pub(super) fn size_limits(&self, owner: &Whose) -> Vec<SizeLimit> {
+    pub(super) fn size_limits(&self, owner: &WorkerFilter) -> Vec<SizeLimit> {
         let profiles = self.classes.values().map(|class| &class.taker);
         profiles
             .filter(|profile| owner.includes(&profile.site, &profile.app))
@@ -483,6 +523,7 @@ impl Lanes {
             lane_turn: PerKind::default(),
             round_end: PerKind::default(),
             stream_turn: PerKind::default(),
+            tenant_turn: PerKind::default(),
         };
         let id = self.classes.insert(class);
         for lane_id in self.lanes.ids_where(|lane| profile.accepts(&lane.key)) {
@@ -547,12 +588,12 @@ impl Lanes {
     }
 
     /// Whether any of these workers is connected.
-    pub(super) fn has_workers_of(&self, owner: &Whose) -> bool {
+    pub(super) fn has_workers_of(&self, owner: &WorkerFilter) -> bool {
         self.classes.values().any(|class| owner.includes(&class.taker.site, &class.taker.app))
     }
 
     /// Whether one of these workers takes work of this kind, name and version.
-    pub(super) fn is_taken_by(&self, owner: &Whose, what: (Kind, &str, &str)) -> bool {
+    pub(super) fn is_taken_by(&self, owner: &WorkerFilter, what: (Kind, &str, &str)) -> bool {
         let profiles = self.classes.values().map(|class| &class.taker);
         profiles
             .filter(|profile| owner.includes(&profile.site, &profile.app))
@@ -563,7 +604,7 @@ impl Lanes {
     pub(super) fn standing_by(&self, key: &LaneKey) -> usize {
         let others = self.classes.values().filter(|class| {
             let profile = &class.taker;
-            !key.whose.includes(&profile.site, &profile.app)
+            !key.worker_filter.includes(&profile.site, &profile.app)
                 && profile.takes((key.kind, &key.name, &key.version))
         });
         others.map(|class| class.members).sum()
@@ -573,7 +614,7 @@ impl Lanes {
     pub(super) fn open_at(&self, site: &str) -> PerKind<usize> {
         let mut open = PerKind::default();
         for Lane { key, members, .. } in self.lanes.values() {
-            if key.whose.may_be_at(site) {
+            if key.worker_filter.may_be_at(site) {
                 *open.of_mut(key.kind) += members;
             }
         }
@@ -586,12 +627,12 @@ impl Lanes {
     }
 
     /// How many workers of each site and app are connected.
-    pub(super) fn parties(&self) -> BTreeMap<(String, String), usize> {
-        let mut parties = BTreeMap::new();
+    pub(super) fn worker_groups(&self) -> BTreeMap<(String, String), usize> {
+        let mut worker_groups = BTreeMap::new();
         for Class { taker, members, .. } in self.classes.values() {
-            *parties.entry((taker.site.clone(), taker.app.clone())).or_default() += members;
+            *worker_groups.entry((taker.site.clone(), taker.app.clone())).or_default() += members;
         }
-        parties
+        worker_groups
     }
 
     /// A lane's key, and whether any connected worker accepts it.

@@ -6,6 +6,8 @@
 use engine::id::{EntityId, InstanceId, PartitionId, Text};
 use engine::partition::command::ActivityKey;
 
+use super::tenancy::Tenancy;
+
 /// One piece of work that a worker can do.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
@@ -90,6 +92,8 @@ pub struct Offer {
     pub name: Text,
     /// Its version; an activity without one has its orchestration's. Empty: none.
     pub version: Text,
+    /// Set if tags order the hub's work.
+    pub tenancy: Option<Box<Tenancy>>,
 }
 
 /// The partition's verdict on a completion.

@@ -12,7 +12,7 @@ pub struct Options {
     /// Maximum slots per worker and kind. Each may hold a work item.
     pub slots_max: u32,
     /// Maximum items in the matcher. Further offers are dropped and requested again later. At about 300 bytes
-    /// per item, this bounds a hub without workers to some 60 MB.
+    /// per item, this bounds a hub without workers to some 60 MB. Each tenant adds about 1 KB.
     pub items_max: usize,
     /// Maximum delivery attempts before an item is treated as poison.
     pub attempts_max: u32,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{Lease, OtherApps, Party};
+use engine::catalog::{Lease, LeaseOwner, OtherApps};
 
 /// How long a rejection is remembered. Workers retry within half a minute.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
@@ -29,10 +29,9 @@ pub enum WorkerAdmission {
 impl WorkerAdmission {
     /// Decides admission for the workers of `app`.
     pub fn of(lease: &Lease, app: &str) -> Self {
-        let is_own = |owner: Party<'_>| owner.app.is_empty() || owner.app == app;
-        let is_shared = lease.is_every_sites();
+        let is_own = |owner: LeaseOwner<'_>| owner.app.is_empty() || owner.app == app;
         match lease.policy.other_apps() {
-            _ if is_shared || is_own(lease.party()) || is_own(lease.given().1) => Self::Works,
+            _ if is_own(lease.lease_owner()) || is_own(lease.given().1) => Self::Works,
             OtherApps::StandBy => Self::StandsBy,
             OtherApps::Refused => Self::Refused,
         }
@@ -41,10 +40,10 @@ impl WorkerAdmission {
 
 /// Workers that this node rejected from a task hub, by site and app.
 #[derive(Debug, Default)]
-pub struct OtherAppWorkers(Mutex<BTreeMap<(String, String), Seen>>);
+pub struct OtherAppWorkers(Mutex<BTreeMap<(String, String), RecentRejections>>);
 
 #[derive(Debug)]
-struct Seen {
+struct RecentRejections {
     last: Duration,
     reported_at: Duration,
 }
@@ -65,7 +64,7 @@ impl OtherAppWorkers {
         }
         let has_room = all.len() < KNOWN_MAX;
         if has_room {
-            all.insert(who, Seen { last: now, reported_at: now });
+            all.insert(who, RecentRejections { last: now, reported_at: now });
         }
         has_room
     }
@@ -101,7 +100,10 @@ mod tests {
             [WorkerAdmission::Works, WorkerAdmission::StandsBy, WorkerAdmission::StandsBy]
         );
         let policy = LeasePolicy { ownership: Ownership::EverySite.into(), ..LeasePolicy::default() };
-        assert_eq!(all(&Lease { policy, ..shop }), [WorkerAdmission::Works; 3]);
+        assert_eq!(
+            all(&Lease { policy, ..shop }),
+            [WorkerAdmission::Works, WorkerAdmission::Refused, WorkerAdmission::Refused]
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The holder of a task hub's app lease, which determines the workers that receive work.
 
-use engine::catalog::{Lease, Party};
+use engine::catalog::{Lease, LeaseOwner};
 use engine::id::LeaseEpoch;
 use engine::partition::command::RaiseEpoch;
 use engine::partition::view::Meta;
@@ -18,14 +18,14 @@ pub struct Owner {
 
 impl Owner {
     /// The site and the app.
-    pub fn party(&self) -> Party<'_> {
-        Party { site: &self.site, app: &self.app }
+    pub fn lease_owner(&self) -> LeaseOwner<'_> {
+        LeaseOwner { site: &self.site, app: &self.app }
     }
 
     /// An epoch has one owner, but the first epoch may start before its owner is known.
     pub(crate) fn comes_after(&self, own: &Self) -> bool {
-        let no_owner = Party { site: "", app: "" };
-        let names_first = own.party() == no_owner && self.party() != no_owner && own.epoch.0 <= 1;
+        let no_owner = LeaseOwner { site: "", app: "" };
+        let names_first = own.lease_owner() == no_owner && self.lease_owner() != no_owner && own.epoch.0 <= 1;
         self.epoch > own.epoch || (self.epoch == own.epoch && names_first)
     }
 }

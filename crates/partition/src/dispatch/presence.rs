@@ -14,7 +14,7 @@ const DEPARTED_MAX: usize = 64;
 
 /// The workers of one site and app at one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sighting {
+pub struct WorkerPresence {
     /// Their site.
     pub site: String,
     /// Their app; empty if they name none.
@@ -43,7 +43,7 @@ pub struct Presence {
 #[derive(Debug)]
 pub struct PresenceGuard {
     presence: Presence,
-    party: (String, String),
+    site_and_app: (String, String),
 }
 
 impl Presence {
@@ -54,25 +54,25 @@ impl Presence {
 
     /// Registers a connecting worker.
     pub fn enter(&self, site: &str, app: &str) -> PresenceGuard {
-        let (party, mut entries) = ((site.to_owned(), app.to_owned()), self.lock());
-        let entry = entries.entry(party.clone()).or_default();
+        let (site_and_app, mut entries) = ((site.to_owned(), app.to_owned()), self.lock());
+        let entry = entries.entry(site_and_app.clone()).or_default();
         if entry.workers == 0 {
             entry.since = self.clock.monotonic();
         }
         entry.workers += 1;
-        PresenceGuard { presence: self.clone(), party }
+        PresenceGuard { presence: self.clone(), site_and_app }
     }
 
     /// Connected and departed workers.
-    pub fn observations(&self) -> Vec<Sighting> {
+    pub fn observations(&self) -> Vec<WorkerPresence> {
         let (entries, now) = (self.lock(), self.clock.monotonic());
-        let sightings = entries.iter().map(|((site, app), entry)| Sighting {
+        let presences = entries.iter().map(|((site, app), entry)| WorkerPresence {
             site: site.clone(),
             app: app.clone(),
             is_connected: entry.workers > 0,
             age: now.saturating_sub(entry.since),
         });
-        sightings.collect()
+        presences.collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(String, String), Entry>> {
@@ -83,7 +83,7 @@ impl Presence {
 impl Drop for PresenceGuard {
     fn drop(&mut self) {
         let mut entries = self.presence.lock();
-        let Some(entry) = entries.get_mut(&self.party) else { return };
+        let Some(entry) = entries.get_mut(&self.site_and_app) else { return };
         entry.workers -= 1;
         if entry.workers > 0 {
             return;
@@ -92,7 +92,7 @@ impl Drop for PresenceGuard {
         let departed = entries.iter().filter(|(_, entry)| entry.workers == 0);
         if departed.clone().count() > DEPARTED_MAX
             && let Some(oldest) =
-                departed.min_by_key(|(_, entry)| entry.since).map(|(party, _)| party.clone())
+                departed.min_by_key(|(_, entry)| entry.since).map(|(site_and_app, _)| site_and_app.clone())
         {
             entries.remove(&oldest);
         }

@@ -15,7 +15,8 @@ pub fn parse_item_bytes(field: &str, text: &str) -> Result<u32, String> {
     let kind = Kind::Bytes { min: ITEM_BYTES_MIN.into(), max: ITEM_BYTES_MAX.into() };
     match Value::parse(kind, text) {
         Ok(Value::Bytes(bytes)) => Ok(u32::try_from(bytes).unwrap_or(ITEM_BYTES_MAX)),
-        Ok(_) | Err(_) => Err(format!("{field}: {text:?} is not a valid size; allowed: {kind}")),
+        Ok(_) => unreachable!("a size is parsed as bytes"),
+        Err(why) => Err(format!("{field}: {why}; allowed: {kind}")),
     }
 }
 

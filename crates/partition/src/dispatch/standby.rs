@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::Lease;
 
-use super::filter::{Eligibility, Filter, Whose};
+use super::filter::{Eligibility, Filter, WorkerFilter};
 use super::offer::Kind;
 
 /// The missing orchestration names and versions of each standby site whose workers all have filters.
 pub type StandbyGaps = BTreeMap<String, BTreeSet<(String, String)>>;
 
 pub(super) fn gaps<'a>(lease: &Lease, profiles: impl Iterator<Item = &'a Eligibility>) -> StandbyGaps {
-    let owner = Whose::from(lease.party());
+    let owner = WorkerFilter::from(lease.lease_owner());
     let (mut declared, mut standbys) = (Vec::new(), BTreeMap::<&str, Vec<&Filter>>::new());
     for Eligibility { site, app, filter, .. } in profiles.filter(|_| !lease.is_every_sites()) {
         if *site != lease.owner && lease.standby_app().is_none_or(|wanted| wanted == app) {

@@ -17,7 +17,7 @@ use platform::clock::Clock;
 use platform::entropy::Entropy;
 use runtime::observe::codes;
 use runtime::observe::metrics::LogMetrics;
-use runtime::observe::pulse::{Pulse, SlownessDetector};
+use runtime::observe::watchdog::{ProgressCounter, SlownessDetector};
 use storage::{GroupKey, GroupLog, Record, Usage, Wal};
 use tokio::sync::oneshot;
 
@@ -103,7 +103,7 @@ pub struct SharedLog {
     /// `None`: not open yet, or closed.
     open: Arc<Mutex<Option<OpenLog>>>,
     /// The WAL thread's liveness signal.
-    pulse: Pulse,
+    progress_counter: ProgressCounter,
     limp: Arc<SlownessDetector>,
 }
 
@@ -180,8 +180,18 @@ impl SharedLog {
         })?
     }
 
-    pub fn pulse(&self) -> &Pulse {
-        &self.pulse
+    /// See [`Wal::compacted`]. It blocks during a commit. `None` if the WAL is closed.
+    pub fn compacted(&self) -> Option<BTreeMap<GroupKey, u64>> {
+        self.lock().as_ref().map(|open| open.log.compacted())
+    }
+
+    /// See [`Wal::erase`]. Appends of all groups wait meanwhile.
+    pub fn erase(&self) -> Result<bool, storage::Error> {
+        self.lock().as_mut().map_or(Ok(false), |open| open.log.erase())
+    }
+
+    pub fn progress_counter(&self) -> &ProgressCounter {
+        &self.progress_counter
     }
 
     pub fn limp(&self) -> &SlownessDetector {
@@ -278,11 +288,11 @@ pub fn run(shared: &SharedLog, on_idle: fn()) {
     let mut idle = true;
     while writer.close.is_none() {
         let is_called = shared.jobs.wait((!idle).then_some(IDLE));
-        idle = !is_called && shared.pulse.step(|| writer.rest());
+        idle = !is_called && shared.progress_counter.step(|| writer.rest());
         if idle {
             on_idle();
         } else if is_called {
-            shared.pulse.step(|| writer.work());
+            shared.progress_counter.step(|| writer.work());
         }
     }
     let closed = shared.lock().take().map_or(Ok(()), |open| open.log.close());
@@ -379,7 +389,7 @@ impl Writer<'_> {
             Err(error) => failed(open, &batch.owners, &error),
         }
         for (group, reply) in batch.reads {
-            self.shared.pulse.beat();
+            self.shared.progress_counter.beat();
             drop(reply.send(open.log.read_back(group)));
         }
         shared.jobs.put_back(std::mem::take(&mut self.waiting));
@@ -452,7 +462,7 @@ impl Writer<'_> {
     }
 
     fn wait_for_space(&mut self) {
-        self.shared.pulse.beat();
+        self.shared.progress_counter.beat();
         self.shared.jobs.wait(Some(RETRY));
         for job in self.shared.jobs.take_due() {
             match job {

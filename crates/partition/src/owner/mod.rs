@@ -9,7 +9,7 @@ use engine::partition::effect::{Effect, Effects, Reply};
 use engine::time::Timestamp;
 
 use super::core::{Halt, Partition};
-use super::messages::{Outputs, Perform, Request};
+use super::messages::{Outputs, ReleasedEffect, Request};
 use crate::dispatch::Owner;
 
 impl Partition {
@@ -66,7 +66,7 @@ impl Partition {
         let is_done = effects.iter().any(|effect| matches!(effect, Effect::Reply(Reply::Done)));
         if let (true, Some(leader)) = (is_done, &mut self.leader) {
             leader.epoch.lease = owner.epoch;
-            outputs.perform.push(Perform::OwnedBy(owner));
+            outputs.perform.push(ReleasedEffect::OwnedBy(owner));
         }
     }
 }

@@ -6,7 +6,7 @@
 //! (`replica::freshness`).
 
 pub(super) mod moves;
-mod search;
+pub(super) mod search;
 
 use super::core::{Halt, LogSpace, Partition};
 use super::leader::AwaitingCommit;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::time::Timestamp;
 
 use crate::budget::{Budget, Share};
-use crate::core::{Halt, Partition, Storing};
+use crate::core::{CheckpointState, Halt, Partition};
 use crate::messages::{Event, Outputs, Request, Unavailable};
 use crate::mutants;
 
@@ -98,7 +98,7 @@ impl Partition {
     /// Bytes of changes that await a checkpoint. Zero while the disk has no space for one, because only a purge helps
     /// then.
     pub fn bytes_ahead(&self) -> usize {
-        if self.storing == Storing::Deferred { 0 } else { self.overlay.bytes() }
+        if self.checkpoint_state == CheckpointState::Deferred { 0 } else { self.overlay.bytes() }
     }
 
     fn is_too_far_ahead(&self) -> bool {
@@ -108,7 +108,7 @@ impl Partition {
             None => (limits.followers_at, mutants::active("follower-outruns-its-tables")),
         };
         // Otherwise unapplied entries would accumulate in memory.
-        let has_more_to_apply = self.leader.is_none() && !self.committing.is_empty();
+        let has_more_to_apply = self.leader.is_none() && !self.commit_backlog.is_empty();
         has_more_to_apply || (self.change_share.is_beyond(times, self.bytes_ahead()) && !outruns)
     }
 

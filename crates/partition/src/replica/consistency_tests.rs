@@ -17,7 +17,7 @@ use storage::{Durability, GroupKey, Tables};
 
 use crate::core::{Partition, Parts, Tuning};
 use crate::machine::Machine;
-use crate::messages::{Event, Outputs, Perform, Request};
+use crate::messages::{Event, Outputs, ReleasedEffect, Request};
 use crate::replica::{MembersWanted, Pace};
 
 const COMPARED_EVERY: u64 = 16;
@@ -116,7 +116,7 @@ impl Replica {
             self.events.push_back(Event::Stored { upto: store.upto });
         }
         self.offered.extend(outputs.perform.iter().filter_map(|perform| match perform {
-            Perform::OfferTurn { instance, .. } => Some(instance.as_str().to_owned()),
+            ReleasedEffect::OfferTurn { instance, .. } => Some(instance.as_str().to_owned()),
             _ => None,
         }));
         self.halted = self.halted.take().or(outputs.halted.map(|halt| halt.to_string()));

@@ -7,15 +7,12 @@
 use engine::partition::command::CompleteEntityBatch;
 
 use crate::core::Partition;
-use crate::dispatch::RETENTION_SINCE;
 use crate::mutants;
 
 impl Partition {
-    /// The log index for a batch's token, or 0 while older nodes could not read such a token.
+    /// The log index for a batch's token.
     pub(crate) fn batch_position(&self) -> u64 {
-        if self.tuning.agreed.cluster_version() < RETENTION_SINCE {
-            0
-        } else if self.applied == self.committed {
+        if self.applied == self.committed {
             // The last entry may be an empty one, which the timeline omits.
             self.timeline.last_of(self.applied.term).unwrap_or(0)
         } else {

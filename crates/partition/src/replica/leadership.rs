@@ -11,7 +11,7 @@
 
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use engine::partition::command::Command;
-use engine::partition::feed::command::{LeaseCursor, LeaseState, TellOfLease};
+use engine::partition::feed::command::{AppendLeaseEvents, LeaseCursor, LeaseState};
 use engine::partition::{Cursor, feed};
 use engine::time::Timestamp;
 use replication::Role;
@@ -22,7 +22,7 @@ use crate::dispatch::Owner;
 use crate::dispatch::Work;
 use crate::leader::Leader;
 use crate::machine::Machine;
-use crate::messages::{Event, Outputs, Perform, QueryResult, Request, Settled, Unavailable};
+use crate::messages::{Event, Outputs, QueryResult, ReleasedEffect, Request, Settled, Unavailable};
 use crate::mutants;
 
 /// Fifteen seconds in production, which is less than a node waits before retrying a leadership transfer.
@@ -63,7 +63,9 @@ impl Partition {
         outputs.perform.retain(|perform| {
             !matches!(
                 perform,
-                Perform::Provide { .. } | Perform::Deliver { .. } | Perform::Acknowledge { .. }
+                ReleasedEffect::Provide { .. }
+                    | ReleasedEffect::Deliver { .. }
+                    | ReleasedEffect::Acknowledge { .. }
             )
         });
         for (_, settled) in &mut outputs.settled {
@@ -84,13 +86,13 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        let is_whole = self.committing.is_empty() || mutants::active("office-taken-between-portions");
+        let is_whole = self.commit_backlog.is_empty() || mutants::active("office-taken-between-portions");
         if is_whole && self.may_act() { self.activate_leadership(term, now, outputs) } else { Ok(()) }
     }
 
     /// Callers whose entries are committed still get their replies.
     pub(crate) fn on_deposed(&mut self, outputs: &mut Outputs) -> Result<(), Halt> {
-        if self.leader.is_some() && !self.committing.is_empty() {
+        if self.leader.is_some() && !self.commit_backlog.is_empty() {
             self.commit_until(usize::MAX)?;
             self.release(outputs)?;
         }
@@ -157,9 +159,10 @@ impl Partition {
             self.has_committed_freeze() && !mutants::active("new-leader-forgets-freeze");
         // The cached membership may predate the last leader's changes, and would undo them.
         self.wanted_members = None;
-        outputs.perform.push(Perform::Leading(epoch));
+        outputs.perform.push(ReleasedEffect::Leading(epoch));
         self.raise_first(Owner { epoch: epoch.lease, ..Owner::from(&meta) }, now, outputs)?;
-        self.begin_feed(now, outputs)
+        self.begin_feed(now, outputs)?;
+        self.load_counts()
     }
 
     /// Configures the feed early: webhook senders may start after the first instance or lease move,
@@ -181,15 +184,15 @@ impl Partition {
             return Ok(());
         }
         let upto = LeaseCursor { epoch: 1, stands: LeaseState::Granted.into() };
-        let begin = TellOfLease { after: None, upto, events: Vec::new() };
-        self.propose(Request::Partition(Command::TellOfLease(begin)), None, now, outputs)
+        let begin = AppendLeaseEvents { after: None, upto, events: Vec::new() };
+        self.propose(Request::Partition(Command::AppendLeaseEvents(begin)), None, now, outputs)
     }
 
     /// Stops all leader work. Uncommitted entries may never commit.
     pub(crate) fn suspend_leadership(&mut self, outputs: &mut Outputs) {
         let Some(leader) = self.leader.take() else { return };
         outputs.settled.extend(leader.end());
-        outputs.perform.push(Perform::LeadingEnded);
+        outputs.perform.push(ReleasedEffect::LeadingEnded);
         if !mutants::active("working-set-kept-on-deposition") {
             self.rows.clear();
         }

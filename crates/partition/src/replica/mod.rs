@@ -4,7 +4,7 @@
 //! Raft itself is in `replication`.
 
 pub mod backpressure;
-pub(super) mod committing;
+pub(super) mod commit_backlog;
 mod consistency;
 #[cfg(test)]
 mod consistency_tests;

@@ -47,7 +47,7 @@ impl Partition {
     /// has them, because the other timelines eventually drop the fork point.
     pub(crate) fn compare(&mut self, leaders: &storage::Applied) -> bool {
         let mut own = self.timeline.clone();
-        for entry in self.committing.entries() {
+        for entry in self.commit_backlog.entries() {
             own.add(LogId { term: entry.id.term, index: entry.id.index }, &entry.data);
         }
         let is_forked =
@@ -59,7 +59,7 @@ impl Partition {
     /// Whether this replica can be removed without data loss, given its leader's position.
     pub fn is_spare(&mut self, leaders: &storage::Applied) -> bool {
         // After a restart the log yields committed entries only after a sync. If none will happen, use what is known.
-        let known = self.committing.entries().last().map_or(self.committed.index, |entry| entry.id.index);
+        let known = self.commit_backlog.entries().last().map_or(self.committed.index, |entry| entry.id.index);
         let is_judged =
             known >= self.group.commit() || self.halted.is_some() || self.log_space == LogSpace::None;
         !self.compare(leaders) && !self.group.is_forked() && is_judged

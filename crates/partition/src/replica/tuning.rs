@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use engine::partition::effect::Durability;
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 
 use super::backpressure::Backpressure;
 use crate::budget::Budget;
@@ -59,7 +59,7 @@ pub struct Tuning {
     /// Whether this cluster owns the hub; `None` for the catalog.
     pub gate: Option<std::sync::Arc<crate::link_gate::LinkGate>>,
     /// The cluster version.
-    pub agreed: Agreed,
+    pub cluster_version: ClusterVersion,
     /// The initial feed configuration, applied before a partition's first request.
     pub feed: Option<engine::partition::feed::command::ConfigureFeed>,
 }
@@ -87,7 +87,7 @@ impl Default for Tuning {
             time: AgreedTime::default(),
             log_lead: LogLead::default(),
             gate: None,
-            agreed: Agreed::default(),
+            cluster_version: ClusterVersion::default(),
             feed: None,
         }
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
 
 use platform::clock::Clock;
-use runtime::observe::pulse::Pulse;
+use runtime::observe::watchdog::ProgressCounter;
 
 use super::Runner;
 use crate::address::Delivery;
@@ -38,7 +38,7 @@ struct Inner {
     mail: Mailbox<Delivery>,
     runner: Mutex<Option<RunnerState>>,
     /// The liveness signal of the thread that holds the runner.
-    pulse: Pulse,
+    progress_counter: ProgressCounter,
 }
 
 #[derive(Debug)]
@@ -65,8 +65,8 @@ impl RunnerHandle {
         &self.0.mail
     }
 
-    pub fn pulse(&self) -> &Pulse {
-        &self.0.pulse
+    pub fn progress_counter(&self) -> &ProgressCounter {
+        &self.0.progress_counter
     }
 
     /// Queues a message. If this thread has a [`BatchGuard`], the wake-up is deferred until it
@@ -94,7 +94,7 @@ impl RunnerHandle {
         loop {
             let mut runner = self.runner();
             let Some(active) = runner.as_mut() else { return };
-            self.0.pulse.step(|| active.runner.work(&self.0.mail));
+            self.0.progress_counter.step(|| active.runner.work_and_search(&self.0.mail));
             if active.runner.has_stopped() {
                 *runner = None;
                 return;
@@ -119,7 +119,7 @@ impl RunnerHandle {
             Err(TryLockError::WouldBlock) => return false,
         };
         let Some(active) = runner.as_mut().filter(|active| !active.runner.is_due()) else { return false };
-        self.0.pulse.step(|| active.runner.work(&self.0.mail));
+        self.0.progress_counter.step(|| active.runner.work(&self.0.mail));
         let until = active.runner.wakes_at();
         let sleeps_too_long = until.is_some_and(|at| active.sleeps_until.is_none_or(|until| at < until));
         if sleeps_too_long || active.runner.has_stopped() {

@@ -1,12 +1,14 @@
 //! Drives partitions: takes pending messages (`slices`), steps and settles each affected core,
-//! executes the effects, and submits all records to the WAL in one batch.
+//! executes the effects, and submits all records to the WAL in one batch. Searches run between rounds (`searches`).
 //!
 //! A runner makes no decisions. Its partitions occupy slots and share only the executing thread
 //! (`handle`).
 
 pub mod handle;
 mod hosted_replica;
+mod searches;
 mod slices;
+mod timers;
 mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +17,10 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::hosted_replica::{HostedReplica, RoundLoad, Waits};
+use self::hosted_replica::{HostedReplica, RoundLoad};
+use self::searches::Searches;
 use self::slices::Slices;
+use self::timers::Timers;
 use self::waiters::Waiter;
 use super::address::{Delivery, MailFlow, Waiting};
 use super::clock::{AgreedTime, StampClock};
@@ -40,8 +44,7 @@ const MANY: usize = 16;
 pub struct Runner {
     /// Boxed, because replicas are large and tree nodes are half empty.
     replicas: BTreeMap<u64, Box<HostedReplica>>,
-    /// Each replica's timer requirements. Separate from the large replicas, because every round scans them.
-    waits: BTreeMap<u64, Waits>,
+    timers: Timers,
     clock: StampClock,
     /// The earliest wake-up time.
     wake_at: Option<Timestamp>,
@@ -52,6 +55,7 @@ pub struct Runner {
     deliveries: Vec<Delivery>,
     /// Messages that earlier rounds had no time for.
     left_over: Slices<MailFlow, Delivery>,
+    searches: Searches,
     has_stopped: bool,
 }
 
@@ -60,13 +64,14 @@ impl Runner {
     pub fn new(clock: Arc<dyn platform::clock::Clock>, agreed: AgreedTime) -> Self {
         Self {
             replicas: BTreeMap::new(),
-            waits: BTreeMap::new(),
+            timers: Timers::default(),
             clock: StampClock::new(clock, agreed),
             wake_at: None,
             tick_at: None,
             slow_tick_at: None,
             deliveries: Vec::new(),
             left_over: Slices::default(),
+            searches: Searches::default(),
             has_stopped: false,
         }
     }
@@ -82,7 +87,7 @@ impl Runner {
     }
 
     fn next_at(&self) -> Option<Timestamp> {
-        let at_once = (!self.left_over.is_empty()).then_some(Timestamp::ZERO);
+        let at_once = (!self.left_over.is_empty() || !self.searches.is_empty()).then_some(Timestamp::ZERO);
         [at_once, self.wake_at, self.tick_at, self.slow_tick_at].into_iter().flatten().min()
     }
 
@@ -99,6 +104,18 @@ impl Runner {
         }
     }
 
+    /// [`Self::work`], and then steps of searches. Only the runner thread runs them, because other threads have callers
+    /// of their own.
+    pub(super) fn work_and_search(&mut self, mail: &Mailbox<Delivery>) {
+        let began = self.clock.monotonic_now();
+        self.work(mail);
+        if !self.has_stopped && !self.searches.is_empty() {
+            let _attribution = panics::Attribution;
+            let is_quiet = || mail.is_empty() && self.left_over.is_empty();
+            self.searches.run(&mut self.replicas, began, || self.clock.monotonic_now(), is_quiet);
+        }
+    }
+
     /// Returns whether the round ended with an inline commit.
     fn round(&mut self, mail: &Mailbox<Delivery>) -> bool {
         let _attribution = panics::Attribution;
@@ -109,18 +126,20 @@ impl Runner {
         if is_corrected {
             touched.extend(self.time_is_set(now));
         }
+        touched.extend(self.searches.answer(&mut self.replicas, now));
         let deliveries = self.deliveries.drain(..).take_while(|delivery| {
             self.has_stopped = matches!(delivery, Delivery::Stop);
             !self.has_stopped
         });
+        let deliveries = deliveries.filter_map(|delivery| self.searches.intercept(delivery));
         let serve =
-            |delivery| touched.extend(Self::deliver((&mut self.replicas, &mut self.waits), delivery, now));
+            |delivery| touched.extend(Self::deliver((&mut self.replicas, &mut self.timers), delivery, now));
         self.left_over.round(deliveries, Delivery::flow, || self.clock.monotonic_now(), serve);
         if self.has_stopped {
             return false;
         }
         if self.wake_at.is_some_and(|at| at <= now) {
-            touched.extend(self.woken(now));
+            touched.extend(self.timers.due(now));
         }
         for (at, pace) in [(self.tick_at, Pace::Usual), (self.slow_tick_at, Pace::Slow)] {
             if at.is_some_and(|at| at <= now) {
@@ -128,7 +147,7 @@ impl Runner {
             }
         }
         let has_committed = self.settle(&touched, mail.is_empty() && self.left_over.is_empty(), now);
-        self.wake_at = self.waits.values().filter_map(|waits| waits.wake_at).min();
+        self.wake_at = self.timers.wake_at();
         self.tick_at = self.next_tick(self.tick_at, (Pace::Usual, TICK), now);
         self.slow_tick_at = self.next_tick(self.slow_tick_at, (Pace::Slow, SLOW_TICK), now);
         has_committed
@@ -156,7 +175,7 @@ impl Runner {
         for slot in touched {
             let Some(hosted) = enter(&mut self.replicas, *slot) else { continue };
             hosted.follow_up();
-            self.waits.insert(*slot, hosted.waits);
+            self.timers.set(*slot, hosted.waits);
         }
         let mut has_committed = false;
         for slot in touched {
@@ -171,20 +190,17 @@ impl Runner {
         (pace, after): (Pace, Duration),
         now: Timestamp,
     ) -> Option<Timestamp> {
-        let is_needed = || self.waits.values().any(|waits| waits.pace == pace);
+        let is_needed = || self.timers.ticking(pace).next().is_some();
         at.filter(|at| *at > now).or_else(|| is_needed().then(|| now.plus(after)))
     }
 
     /// Ticks each replica of a replicated group. A pause yields one tick, not many, so that it does
     /// not cause false timeouts.
     fn tick(&mut self, pace: Pace, now: Timestamp) -> Vec<u64> {
-        let (at, mut ticked) = (self.clock.monotonic(), Vec::new());
-        for (slot, hosted) in &mut self.replicas {
-            if hosted.waits.pace == pace {
-                panics::attribute_to(&hosted.outside.replica_handle);
-                hosted.partition.step(Event::Ticked(at), now, &mut hosted.outputs);
-                ticked.push(*slot);
-            }
+        let (at, ticked) = (self.clock.monotonic(), Vec::from_iter(self.timers.ticking(pace)));
+        for slot in &ticked {
+            let Some(hosted) = enter(&mut self.replicas, *slot) else { continue };
+            hosted.partition.step(Event::Ticked(at), now, &mut hosted.outputs);
         }
         ticked
     }
@@ -199,14 +215,9 @@ impl Runner {
         self.replicas.keys().copied().collect()
     }
 
-    fn woken(&self, now: Timestamp) -> impl Iterator<Item = u64> {
-        let due = move |waits: &Waits| waits.wake_at.is_some_and(|at| at <= now);
-        self.waits.iter().filter(move |(_, waits)| due(waits)).map(|(slot, _)| *slot)
-    }
-
     /// Passes one message to its partition. Returns the slot if it needs settling.
     fn deliver(
-        (replicas, waits): (&mut BTreeMap<u64, Box<HostedReplica>>, &mut BTreeMap<u64, Waits>),
+        (replicas, timers): (&mut BTreeMap<u64, Box<HostedReplica>>, &mut Timers),
         delivery: Delivery,
         now: Timestamp,
     ) -> Option<u64> {
@@ -218,7 +229,7 @@ impl Runner {
                 Some(slot)
             }
             Delivery::Release { slot, done } => {
-                waits.remove(&slot);
+                timers.remove(slot);
                 if let Some(hosted) = replicas.remove(&slot) {
                     hosted.leave();
                 }
@@ -233,21 +244,26 @@ impl Runner {
             Delivery::Ask { slot, request, waiting } => {
                 let (hosted, waiting) = enter_or_refuse(replicas, slot, waiting)?;
                 let ticket = Some(hosted.waiters.add(Waiter::Reply(waiting)));
-                hosted.step_core(Event::Command { request, ticket, is_joinable: false }, now);
+                hosted.step_core(Event::Command { request, ticket, is_known_batchable: false }, now);
                 Some(slot)
             }
             Delivery::AskAll { slot, requests, waiting } => {
                 let (hosted, waiting) = enter_or_refuse(replicas, slot, waiting)?;
                 for (ticket, request) in hosted.waiters.add_batch(requests.len(), waiting).zip(requests) {
-                    hosted
-                        .step_core(Event::Command { request, ticket: Some(ticket), is_joinable: true }, now);
+                    hosted.step_core(
+                        Event::Command { request, ticket: Some(ticket), is_known_batchable: true },
+                        now,
+                    );
                 }
                 Some(slot)
             }
             Delivery::Query { slot, mut query, waiting } => {
                 let (hosted, waiting) = enter_or_refuse(replicas, slot, waiting)?;
+                hosted.outside.metrics.partitions.queries.inc();
                 if let Query::Fitness(coverage) = &mut *query {
                     hosted.outside.judge(coverage);
+                } else if let Query::Activities(probe) = &mut *query {
+                    hosted.outside.probe(&mut hosted.partition, probe);
                 }
                 let ticket = hosted.waiters.add(Waiter::Answer(waiting));
                 hosted.step_core(Event::Query { query: *query, ticket }, now);

@@ -4,7 +4,7 @@
 //! `sim` covers followers and concurrent faults.
 
 use super::*;
-use crate::core::Storing;
+use crate::core::CheckpointState;
 
 const STARTS: usize = 60;
 const TIMERS: u16 = 10_000;
@@ -126,7 +126,7 @@ fn timers_that_have_fired_are_not_read_again_while_they_are_still_in_the_tables(
     let mut solo = with_timers_due();
     solo.partition.take_rows_read();
     // No checkpoint begins.
-    solo.partition.storing = Storing::Busy;
+    solo.partition.checkpoint_state = CheckpointState::Busy;
     as_on_a_server(&mut solo);
     solo.feed(Event::Woke);
     assert_eq!(solo.inbox(), u32::from(TIMERS));

@@ -13,7 +13,13 @@ fn signal(operation: &str) -> Command {
     let signaled = EntityOperationSignaled { operation: operation.to_owned(), ..Default::default() };
     let kind = Some(EventKind::EntityOperationSignaled(signaled));
     let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });
-    Command::SignalEntity(SignalEntity { entity: ENTITY.to_owned(), request: None, event })
+    Command::SignalEntity(SignalEntity {
+        entity: ENTITY.to_owned(),
+        request: None,
+        event,
+        is_call: false,
+        caller: String::new(),
+    })
 }
 
 fn run_batch(solo: &mut Solo) -> CompleteEntityBatch {
@@ -45,9 +51,8 @@ fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() 
         &mut Outputs::default(),
     );
     let speculative = run_batch(&mut solo);
-    solo.partition.tuning.agreed = Agreed::not_yet();
-    let of_older_version = run_batch(&mut solo);
-    assert_eq!((speculative.delivered, of_older_version.built_at), (2, 0));
+    assert_eq!(speculative.delivered, 2);
+    let without_position = CompleteEntityBatch { built_at: 0, ..sound.clone() };
     drop(solo);
 
     let mut solo = Solo::start(&disk);
@@ -58,7 +63,7 @@ fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() 
     drop(solo);
     let mut solo = Solo::start(&disk);
     let fenced = CompleteEntityBatch { epoch: TokenEpoch { lease: 0, ..sound.epoch }, ..sound.clone() };
-    for stale in [speculative, of_older_version, fenced] {
+    for stale in [speculative, without_position, fenced] {
         assert_eq!(solo.submit(Command::CompleteEntityBatch(stale)), Reply::Refused(Refusal::StaleWorkItem));
     }
     for reply in [Reply::Done, Reply::Unchanged] {

@@ -90,7 +90,7 @@ fn catalog_time_advances_under_a_leader_whose_clock_is_an_hour_behind() {
 fn a_new_leader_wakes_the_reconciler_immediately() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     let (outside, epoch) = (outside(&RunnerHandle::default()), solo.partition.leads().expect("it is alone"));
-    outside.perform(&mut solo.partition, Perform::Leading(epoch), solo.now);
+    outside.perform(&mut solo.partition, ReleasedEffect::Leading(epoch), solo.now);
     assert!(futures_util::FutureExt::now_or_never(outside.follow.notified()).is_some());
 }
 

@@ -2,13 +2,14 @@
 //! threads.
 
 mod backpressure;
+mod batching;
+mod cluster_versions;
 mod earlier_terms;
-mod editions;
 mod halting;
-mod joining;
 mod leadership;
 mod owners;
 mod pages;
+mod searches;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use engine::time::Timestamp;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Group, ReplicaId};
 use runtime::observe::metrics::Metrics;
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use runtime::transport::links::Links;
 use storage::{Durability, GroupKey, Tables, Wal};
 
@@ -37,7 +38,7 @@ use super::executor::EffectExecutor;
 use super::machine::Machine;
 use super::mailbox::Mailbox;
 use super::messages::{
-    Event, Outcome, Outputs, Perform, Query, QueryResult, Request, Settled, Ticket, Unavailable,
+    Event, Outcome, Outputs, Query, QueryResult, ReleasedEffect, Request, Settled, Ticket, Unavailable,
 };
 #[cfg(debug_assertions)]
 use super::mutants;
@@ -63,7 +64,7 @@ struct Solo {
     tables: Arc<Tables>,
     log: Wal,
     now: Timestamp,
-    performed: Vec<Perform>,
+    performed: Vec<ReleasedEffect>,
     settled: Vec<Settled>,
 }
 
@@ -198,7 +199,7 @@ impl Solo {
     /// The open activity, as it was offered since this start.
     fn offered_activity(&self) -> ActivityKey {
         let offered = self.performed.iter().find_map(|perform| match perform {
-            Perform::OfferActivity { activity, .. } => Some(activity.clone()),
+            ReleasedEffect::OfferActivity { activity, .. } => Some(activity.clone()),
             _ => None,
         });
         offered.expect("the open activity is offered")
@@ -264,13 +265,13 @@ fn done() -> Action {
 fn an_orchestration_with_an_activity_completes_across_two_restarts() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = Solo::start(&disk);
-    assert!(solo.performed.iter().any(|perform| matches!(perform, Perform::Leading(_))));
+    assert!(solo.performed.iter().any(|perform| matches!(perform, ReleasedEffect::Leading(_))));
     solo.start_order();
-    assert!(solo.performed.iter().any(|perform| matches!(perform, Perform::OfferTurn { .. })));
+    assert!(solo.performed.iter().any(|perform| matches!(perform, ReleasedEffect::OfferTurn { .. })));
     drop(solo);
 
     let mut solo = Solo::start(&disk);
-    assert!(solo.performed.iter().any(|perform| matches!(perform, Perform::OfferTurn { .. })));
+    assert!(solo.performed.iter().any(|perform| matches!(perform, ReleasedEffect::OfferTurn { .. })));
     assert_eq!(solo.complete_turn(vec![charge()]), Reply::Done);
     solo.now = solo.now.plus(Duration::from_secs(2));
     solo.feed(Event::Woke);
@@ -332,8 +333,37 @@ fn waiting_instances_use_bounded_memory_and_none_after_a_checkpoint() {
     solo.now = solo.now.plus(Duration::from_secs(2));
     solo.feed(Event::Woke);
     let Tuning { working_set, changes, .. } = &solo.partition.tuning;
-    assert_eq!((working_set.held(), changes.held()), (0, 0));
+    assert!(working_set.held() < 1_024, "only the counts stay, not {} bytes", working_set.held());
+    assert_eq!(changes.held(), 0);
     assert_eq!(solo.status(), Some(StatusName::Pending), "it is read back from the tables");
+}
+
+#[test]
+fn monitoring_an_idle_partition_does_not_use_its_table_file() {
+    let disk = Arc::new(SimDisk::new(7));
+    let check_stays_closed = |solo: &mut Solo| {
+        solo.now = solo.now.plus(Duration::from_secs(2));
+        solo.feed(Event::Woke);
+        (0..2).for_each(|_| solo.tables.rest().expect("a healthy disk"));
+        let syncs = solo.tables.syncs();
+        solo.settled.clear();
+        for query in
+            [Query::Counts, Query::Locks { after: None, limit: 1_000 }, Query::Maintenance, Query::Members]
+        {
+            solo.feed(Event::Query { query, ticket: Ticket(1) });
+        }
+        assert!(matches!(solo.settled[..], [Settled::Answer(Ok(_)), _, _, _]), "{:?}", solo.settled);
+        assert_eq!(solo.tables.syncs(), syncs);
+        assert_eq!(solo.status(), Some(StatusName::Pending));
+        assert!(solo.tables.syncs() > syncs, "reopening the file syncs it");
+    };
+    let mut solo = Solo::start(&disk);
+    solo.start_order();
+    check_stays_closed(&mut solo);
+    drop(solo);
+    let mut solo = Solo::start(&disk);
+    solo.now = solo.now.plus(Duration::from_secs(2));
+    check_stays_closed(&mut solo);
 }
 
 #[derive(Debug)]
@@ -355,7 +385,8 @@ fn slot_for(work: &Work) -> (WorkerStream, Grant) {
     let slots = PerKind { turns: 1, activities: 1, batches: 1 };
     let worker = dispatch.connect(Worker::of_all(slots, ""));
     let name = "order".into();
-    let offer = Offer { partition: PartitionId(0), work: work.clone(), name, version: "".into() };
+    let offer =
+        Offer { partition: PartitionId(0), work: work.clone(), name, version: "".into(), tenancy: None };
     (worker, dispatch.offer(offer).expect("the worker is free"))
 }
 
@@ -407,7 +438,7 @@ fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
     solo.partition.step(event, solo.now, &mut outputs);
     let why = outputs.halted.expect("it halts as for any other reason");
     assert!(why.to_string().contains(TABLES), "{why}");
-    assert!(outputs.perform.contains(&Perform::LeadingEnded));
+    assert!(outputs.perform.contains(&ReleasedEffect::LeadingEnded));
     assert_eq!(outputs.settled.len(), 2, "{:?}", outputs.settled);
     outside.halted(&why);
     assert!(outside.replica_handle.is_damaged(), "it can be replaced");
@@ -458,7 +489,7 @@ fn simultaneous_results_share_one_entry_and_each_gets_a_reply() {
     let charge = |id| Action { id, ..charge() };
     solo.complete_turn(vec![charge(1), charge(2), charge(3)]);
     let offered = solo.performed.iter().filter_map(|perform| match perform {
-        Perform::OfferActivity { activity, .. } => Some(activity.clone()),
+        ReleasedEffect::OfferActivity { activity, .. } => Some(activity.clone()),
         _ => None,
     });
     let offered: Vec<ActivityKey> = offered.collect();
@@ -471,7 +502,7 @@ fn simultaneous_results_share_one_entry_and_each_gets_a_reply() {
     }
     solo.partition.settle(solo.now, &mut outputs);
     assert_eq!(solo.partition.applied().index, before + 1);
-    let ended = offered.into_iter().map(|key| Perform::ActivityEnded(key, Ended::Accepted));
+    let ended = offered.into_iter().map(|key| ReleasedEffect::ActivityEnded(key, Ended::Accepted));
     assert!(ended.into_iter().all(|ended| outputs.perform.contains(&ended)), "{:?}", outputs.perform);
     let number = outputs.log.last().expect("records to write").number;
     let mut later = Outputs::default();
@@ -493,8 +524,10 @@ fn a_terminated_instance_leaves_nothing_in_the_matcher() {
     solo.performed.clear();
     solo.now = solo.now.plus(solo.partition.tuning.termination_wait + Duration::from_secs(1));
     solo.feed(Event::Woke);
-    let ended =
-        [Perform::TurnEnded(order(), Ended::Accepted), Perform::ActivityEnded(activity, Ended::Accepted)];
+    let ended = [
+        ReleasedEffect::TurnEnded(order(), Ended::Accepted),
+        ReleasedEffect::ActivityEnded(activity, Ended::Accepted),
+    ];
     assert!(ended.iter().all(|ended| solo.performed.contains(ended)), "{:?}", solo.performed);
 }
 
@@ -515,7 +548,7 @@ fn a_command_is_not_answered_before_it_is_durable() {
     solo.partition.step(Event::Query { query, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
     assert!(outputs.settled.is_empty(), "neither the start nor a read of it may be answered yet");
-    assert!(outputs.perform.iter().any(|perform| matches!(perform, Perform::OfferTurn { .. })));
+    assert!(outputs.perform.iter().any(|perform| matches!(perform, ReleasedEffect::OfferTurn { .. })));
     let number = outputs.log.last().expect("records to write").number;
     let mut later = Outputs::default();
     solo.partition.step(Event::Persisted { number }, solo.now, &mut later);

@@ -28,7 +28,7 @@ fn a_lease_move_invalidates_turns_but_not_activities() {
 
     assert_eq!(solo.submit(raise(2, "east")), Reply::Done);
     assert_eq!(solo.lease(), (2, "east".to_owned()));
-    assert_eq!(solo.performed.last(), Some(&Perform::OwnedBy(owner(2, "east"))));
+    assert_eq!(solo.performed.last(), Some(&ReleasedEffect::OwnedBy(owner(2, "east"))));
     assert_eq!(solo.submit(turn), Reply::Refused(Refusal::StaleWorkItem));
     assert_eq!(solo.submit(activity), Reply::Done, "it has run, regardless of the current owner");
     assert_eq!(solo.complete_turn(vec![done()]), Reply::Done);
@@ -47,7 +47,10 @@ fn an_older_lease_is_refused_and_the_logged_owner_survives_a_restart() {
     drop(solo);
     let mut solo = Solo::start(&disk);
     assert_eq!(solo.lease(), (5, "east".to_owned()));
-    assert!(solo.performed.contains(&Perform::OwnedBy(owner(5, "east"))), "before anything is offered");
+    assert!(
+        solo.performed.contains(&ReleasedEffect::OwnedBy(owner(5, "east"))),
+        "before anything is offered"
+    );
 }
 
 #[test]

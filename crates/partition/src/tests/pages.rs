@@ -17,7 +17,7 @@ fn ping(id: i32, bytes: usize) -> Action {
 /// How many messages were in each page so far.
 fn pages(solo: &Solo) -> Vec<usize> {
     let pages = solo.performed.iter().filter_map(|perform| match perform {
-        Perform::Deliver { messages, .. } => Some(messages.messages.len()),
+        ReleasedEffect::Deliver { messages, .. } => Some(messages.messages.len()),
         _ => None,
     });
     pages.collect()
@@ -65,7 +65,8 @@ fn a_lost_message_is_resent_despite_a_stream_of_later_ones() {
         solo.now = solo.now.plus(Tuning::default().resend_after / 3);
         solo.submit(Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() }));
     }
-    let is_first = |it: &&Perform| matches!(it, Perform::Deliver { messages, .. } if messages.first == 1);
+    let is_first =
+        |it: &&ReleasedEffect| matches!(it, ReleasedEffect::Deliver { messages, .. } if messages.first == 1);
     assert_eq!(solo.performed.iter().filter(is_first).count(), 2);
 }
 
@@ -125,7 +126,7 @@ fn a_termination_is_reported_as_forced_only_if_the_leader_ended_the_instance() {
         let before = solo.partition.applied().index;
         solo.feed(Event::Woke);
         assert_eq!(solo.partition.applied().index == before, is_ended_in_time, "no entry is wasted");
-        let forced = Perform::TerminationForced("order-1".to_owned());
+        let forced = ReleasedEffect::TerminationForced("order-1".to_owned());
         assert_eq!(
             solo.performed.iter().filter(|it| **it == forced).count(),
             expected,

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use engine::catalog::{AuditEventView, AuditPage, CredentialView, Link, Outcome, Role};
-use engine::partition::command::Moment;
+use engine::time::StoredTimestamp;
 
 use super::{Malformed, Read, all, moment, time};
 
@@ -19,9 +19,9 @@ pub(super) struct WireCredential {
     #[prost(string, repeated, tag = "4")]
     hubs: Vec<String>,
     #[prost(message, required, tag = "5")]
-    created: Moment,
+    created: StoredTimestamp,
     #[prost(message, optional, tag = "6")]
-    expires: Option<Moment>,
+    expires: Option<StoredTimestamp>,
     /// Older nodes omit it.
     #[prost(string, optional, tag = "7")]
     app: Option<String>,
@@ -42,7 +42,7 @@ struct WireAuditEvent {
     #[prost(uint64, tag = "1")]
     number: u64,
     #[prost(message, required, tag = "2")]
-    at: Moment,
+    at: StoredTimestamp,
     #[prost(string, tag = "3")]
     by: String,
     #[prost(string, tag = "4")]

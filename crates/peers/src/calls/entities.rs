@@ -1,7 +1,9 @@
 //! Wire encoding of entities and locks in query results.
 
-use engine::partition::command::{Moment, Section};
+use engine::partition::callers::Request;
+use engine::partition::command::Section;
 use engine::partition::view::{EntitiesPage, EntityView, LockView, LockedEntity};
+use engine::time::StoredTimestamp;
 
 use super::{Read, all, entity_id};
 
@@ -10,7 +12,7 @@ pub(super) struct WireEntity {
     #[prost(string, tag = "1")]
     entity: String,
     #[prost(message, required, tag = "2")]
-    modified: Moment,
+    modified: StoredTimestamp,
     #[prost(uint32, tag = "3")]
     backlog: u32,
     #[prost(message, optional, tag = "4")]
@@ -23,6 +25,8 @@ pub(super) struct WireEntity {
     stuck: Option<String>,
     #[prost(bool, tag = "8")]
     is_stopped: bool,
+    #[prost(message, repeated, tag = "9")]
+    requests: Vec<Request>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -30,7 +34,7 @@ struct WireLock {
     #[prost(message, required, tag = "1")]
     section: Section,
     #[prost(message, required, tag = "2")]
-    since: Moment,
+    since: StoredTimestamp,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -74,6 +78,7 @@ impl From<&EntityView> for WireEntity {
             state: view.state.clone(),
             stuck: view.stuck.clone(),
             is_stopped: view.is_stopped,
+            requests: view.requests.clone(),
         }
     }
 }
@@ -89,6 +94,7 @@ impl WireEntity {
             state: self.state,
             stuck: self.stuck,
             is_stopped: self.is_stopped,
+            requests: self.requests,
         })
     }
 }

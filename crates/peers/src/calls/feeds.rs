@@ -1,10 +1,10 @@
 //! Wire encoding of event feeds and schedules in query results.
 
-use engine::partition::command::Moment;
 use engine::partition::feed::command::{LeaseCursor, LeaseEvent};
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
+use engine::time::StoredTimestamp;
 
 use super::{Malformed, Read, moment, time};
 
@@ -19,15 +19,15 @@ pub(super) struct WireSchedule {
     #[prost(string, optional, tag = "4")]
     paused: Option<String>,
     #[prost(message, optional, tag = "5")]
-    next: Option<Moment>,
+    next: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "6")]
-    last: Option<Moment>,
+    last: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "7")]
-    fired: Option<Moment>,
+    fired: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "14")]
-    triggered: Option<Moment>,
+    triggered: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "13")]
-    behind_at: Option<Moment>,
+    behind_at: Option<StoredTimestamp>,
     #[prost(string, tag = "8")]
     last_instance: String,
     #[prost(uint64, tag = "9")]
@@ -35,11 +35,11 @@ pub(super) struct WireSchedule {
     #[prost(uint64, tag = "10")]
     skipped: u64,
     #[prost(message, required, tag = "11")]
-    created: Moment,
+    created: StoredTimestamp,
     #[prost(message, required, tag = "12")]
-    updated: Moment,
+    updated: StoredTimestamp,
     #[prost(message, optional, tag = "15")]
-    as_of: Option<Moment>,
+    as_of: Option<StoredTimestamp>,
     // 16 was a flag.
     #[prost(uint64, tag = "17")]
     unacknowledged_from: u64,
@@ -82,7 +82,7 @@ pub(super) struct WireLifecycle {
     #[prost(enumeration = "Lifecycle", tag = "2")]
     what: i32,
     #[prost(message, required, tag = "3")]
-    at: Moment,
+    at: StoredTimestamp,
     #[prost(string, tag = "4")]
     instance: String,
     #[prost(string, tag = "5")]
@@ -95,6 +95,8 @@ pub(super) struct WireLifecycle {
     reason: String,
     #[prost(message, optional, tag = "9")]
     lease: Option<LeaseEvent>,
+    #[prost(message, optional, boxed, tag = "10")]
+    carried: Option<Box<engine::partition::feed::Carried>>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -106,7 +108,7 @@ pub(super) struct WireDeadLetter {
     #[prost(uint32, tag = "3")]
     attempts: u32,
     #[prost(message, required, tag = "4")]
-    at: Moment,
+    at: StoredTimestamp,
     #[prost(bool, tag = "5")]
     again: bool,
 }
@@ -208,6 +210,7 @@ impl From<&LifecycleEvent> for WireLifecycle {
             version: event.version.clone(),
             reason: event.reason.clone(),
             lease: event.lease.clone(),
+            carried: event.carried.clone(),
         }
     }
 }
@@ -225,6 +228,7 @@ impl WireLifecycle {
             version: self.version,
             reason: self.reason,
             lease: self.lease,
+            carried: self.carried,
         })
     }
 }

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use engine::event::FailureDetails;
 use engine::id::{Epoch, LeaseEpoch, Lineage, LogId, PartitionId};
 use engine::partition::StatusName;
-use engine::partition::command::{Moment, Parent};
+use engine::partition::command::Parent;
 use engine::partition::view::{
     Counts, Finished, HistoryPage, InstanceView, InstancesPage, Meta, OpenTasks, RecordedEvent, Waiting,
 };
+use engine::time::StoredTimestamp;
 
 use super::{Malformed, Read, all, instance_id, moment, time};
 
@@ -30,13 +31,13 @@ pub(super) struct WireInstance {
     #[prost(bool, tag = "12")]
     terminating: bool,
     #[prost(message, required, tag = "13")]
-    created: Moment,
+    created: StoredTimestamp,
     #[prost(message, required, tag = "14")]
-    updated: Moment,
+    updated: StoredTimestamp,
     #[prost(message, optional, tag = "15")]
-    completed: Option<Moment>,
+    completed: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "16")]
-    scheduled_start: Option<Moment>,
+    scheduled_start: Option<StoredTimestamp>,
     #[prost(btree_map = "string, string", tag = "17")]
     tags: BTreeMap<String, String>,
     #[prost(message, optional, tag = "18")]
@@ -59,6 +60,8 @@ pub(super) struct WireInstance {
     failure: Option<FailureDetails>,
     #[prost(string, optional, tag = "61")]
     first_execution: Option<String>,
+    #[prost(message, optional, tag = "63")]
+    status_changed: Option<StoredTimestamp>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -66,7 +69,7 @@ enum WireWaiting {
     #[prost(message, tag = "6")]
     Nothing(()),
     #[prost(message, tag = "7")]
-    Start(Moment),
+    Start(StoredTimestamp),
     #[prost(message, tag = "8")]
     Worker(()),
     #[prost(string, tag = "9")]
@@ -122,7 +125,7 @@ struct WireEvent {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WireFinished {
     #[prost(message, required, tag = "1")]
-    at: Moment,
+    at: StoredTimestamp,
     #[prost(string, tag = "2")]
     instance: String,
     #[prost(int32, tag = "3")]
@@ -165,7 +168,7 @@ pub(super) struct WireMeta {
     #[prost(uint64, tag = "8")]
     applied_index: u64,
     #[prost(message, required, tag = "9")]
-    at: Moment,
+    at: StoredTimestamp,
     #[prost(fixed64, tag = "10")]
     digest: u64,
     #[prost(uint64, tag = "11")]
@@ -225,6 +228,7 @@ impl From<&InstanceView> for WireInstance {
             created: view.created.into(),
             updated: view.updated.into(),
             completed: moment(view.completed),
+            status_changed: moment(view.status_changed),
             scheduled_start: moment(view.scheduled_start),
             tags: view.tags.clone(),
             parent: view.parent.clone(),
@@ -254,6 +258,7 @@ impl WireInstance {
             created: self.created.into(),
             updated: self.updated.into(),
             completed: time(self.completed),
+            status_changed: time(self.status_changed),
             scheduled_start: time(self.scheduled_start),
             tags: self.tags,
             parent: self.parent,

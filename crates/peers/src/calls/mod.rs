@@ -14,8 +14,7 @@ mod query_results;
 use ::partition::messages::Request;
 use bytes::Bytes;
 use engine::id::{EntityId, InstanceId};
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use engine::{catalog as catalog_machine, partition};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -100,11 +99,11 @@ trait Numbered: Sized {
     }
 }
 
-fn moment(time: Option<Timestamp>) -> Option<Moment> {
-    time.map(Moment::from)
+fn moment(time: Option<Timestamp>) -> Option<StoredTimestamp> {
+    time.map(StoredTimestamp::from)
 }
 
-fn time(moment: Option<Moment>) -> Option<Timestamp> {
+fn time(moment: Option<StoredTimestamp>) -> Option<Timestamp> {
     moment.map(Timestamp::from)
 }
 

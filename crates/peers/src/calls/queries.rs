@@ -4,10 +4,12 @@ use bytes::Bytes;
 use engine::id::{HubId, InstanceId};
 use engine::partition::StatusName;
 use engine::partition::collections;
-use engine::partition::command::{Moment, Parent};
+use engine::partition::command::Parent;
 use engine::partition::maintenance::ParkedId;
 use engine::partition::search::Search;
 use engine::partition::view::{EntitiesFilter, EntitiesKind, InstancesFilter};
+use engine::time::StoredTimestamp;
+use partition::activity_probe::ActivityProbe;
 use partition::dispatch::WorkerCoverage;
 use partition::messages::Query;
 use prost::Message;
@@ -23,10 +25,10 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261, 262"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261, 262, 267, 271"
     )]
     kind: Option<Kind>,
-    /// For [`Kind::Placements`]. An older node ignores it and returns the same result.
+    /// Restricts [`Kind::Hubs`] to one hub, and saves [`Kind::Placements`] a scan. An older node ignores it.
     #[prost(string, optional, tag = "60")]
     hub_name: Option<String>,
     /// Restricts [`Kind::Leases`] to one hub. An older node ignores it and returns all leases.
@@ -87,6 +89,8 @@ enum Kind {
     LeaseChanges(u32),
     #[prost(message, tag = "22")]
     Fitness(WorkerCoverage),
+    #[prost(message, tag = "267")]
+    Activities(Box<ActivityProbe>),
     #[prost(message, tag = "23")]
     Singleton(One),
     #[prost(message, tag = "160")]
@@ -123,6 +127,8 @@ enum Kind {
     Signals(engine::partition::entities::signals::SignalsScan),
     #[prost(message, tag = "262")]
     ReceivedEvents(engine::partition::view::Child),
+    #[prost(message, tag = "271")]
+    CallResult(engine::partition::command::RequestId),
     #[prost(message, tag = "101")]
     Cursors(()),
     #[prost(message, tag = "102")]
@@ -163,7 +169,7 @@ struct Page {
     limit: u64,
     /// The tick of `after`, in a list of schedules by their ticks.
     #[prost(message, optional, tag = "5")]
-    after_tick: Option<Moment>,
+    after_tick: Option<StoredTimestamp>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -173,9 +179,9 @@ struct Instances {
     #[prost(int32, repeated, tag = "2")]
     statuses: Vec<i32>,
     #[prost(message, optional, tag = "3")]
-    created_from: Option<Moment>,
+    created_from: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "4")]
-    created_to: Option<Moment>,
+    created_to: Option<StoredTimestamp>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -200,11 +206,11 @@ struct Finished {
     #[prost(message, required, tag = "1")]
     page: Page,
     #[prost(message, required, tag = "2")]
-    from: Moment,
+    from: StoredTimestamp,
     #[prost(message, required, tag = "3")]
-    to: Moment,
+    to: StoredTimestamp,
     #[prost(message, optional, tag = "4")]
-    after_at: Option<Moment>,
+    after_at: Option<StoredTimestamp>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -212,16 +218,17 @@ struct Entities {
     #[prost(message, required, tag = "1")]
     page: Page,
     #[prost(message, optional, tag = "2")]
-    modified_from: Option<Moment>,
+    modified_from: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "3")]
-    modified_to: Option<Moment>,
+    modified_to: Option<StoredTimestamp>,
     #[prost(int32, tag = "4")]
     kind: i32,
 }
 
 /// Encodes a query.
 pub fn encode_query(query: &Query) -> Bytes {
-    let hub_name = if let Query::Placements { name, .. } = query { name.clone() } else { None };
+    let placed = if let Query::Placements { name, .. } = query { name.clone() } else { None };
+    let hub_name = if let Query::Hub { name } = query { Some(name.clone()) } else { placed };
     let lease_of = if let Query::Lease { hub } = query { Some(hub.0) } else { None };
     let bytes_max = query.bytes_max().map(number);
     WireQuery { kind: Some(wire(query)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
@@ -288,14 +295,16 @@ fn wire(question: &Query) -> Kind {
             Kind::FeedLetters(Page { of: subscription.clone(), beyond: *after, ..page(None, *limit) })
         }
         Query::Meta => Kind::Meta(()),
-        Query::Hubs => Kind::Hubs(()),
+        Query::Hubs | Query::Hub { .. } => Kind::Hubs(()),
         Query::Nodes => Kind::Nodes(()),
         Query::Placements { hub, name: _ } => Kind::Placements(hub.0),
         Query::Leases | Query::Lease { .. } => Kind::Leases(()),
         Query::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
         Query::Members => Kind::Members(()),
+        Query::Activities(probe) => Kind::Activities(probe.clone()),
         Query::Fitness(query) => Kind::Fitness(query.clone()),
         Query::Collections(read) => Kind::Collections(read.clone()),
+        Query::CallResult(request) => Kind::CallResult(request.clone()),
         Query::Singleton { name } => Kind::Singleton(one(name, false)),
         Query::Credentials => Kind::Credentials(()),
         Query::Reports => Kind::Reports(()),
@@ -363,14 +372,16 @@ fn asked(wire: WireQuery) -> Read<Query> {
             Query::FeedLetters { after: page.beyond, limit: page.limit()?, subscription: page.of }
         }
         Kind::Meta(()) => Query::Meta,
-        Kind::Hubs(()) => Query::Hubs,
+        Kind::Hubs(()) => wire.hub_name.map_or(Query::Hubs, |name| Query::Hub { name }),
         Kind::Nodes(()) => Query::Nodes,
         Kind::Placements(hub) => Query::Placements { hub: HubId(hub), name: wire.hub_name },
         Kind::Leases(()) => wire.lease_of.map_or(Query::Leases, |hub| Query::Lease { hub: HubId(hub) }),
         Kind::LeaseChanges(hub) => Query::LeaseChanges { hub: HubId(hub) },
         Kind::Members(()) => Query::Members,
+        Kind::Activities(probe) => Query::Activities(probe),
         Kind::Fitness(query) => Query::Fitness(query),
         Kind::Collections(read) => Query::Collections(read),
+        Kind::CallResult(request) => Query::CallResult(request),
         Kind::Singleton(One { name, .. }) => Query::Singleton { name },
         Kind::Credentials(()) => Query::Credentials,
         Kind::Reports(()) => Query::Reports,

@@ -16,6 +16,7 @@ use engine::partition::schedules::ScheduleView;
 use engine::partition::search::{Matches, Position};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{Child, HistoryPage, Meta};
+use partition::activity_probe::ActivityProbe;
 use partition::dispatch::WorkerCoverage;
 use partition::maintenance::MaintenanceStatus;
 use partition::messages::{QueryResult, ReplicationProgress, Unavailable};
@@ -32,7 +33,7 @@ use super::{Malformed, Read, all};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261, 262"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261, 262, 267, 271"
     )]
     kind: Option<Kind>,
     /// With `Members`: each member's lag in entries. Older nodes omit it.
@@ -99,6 +100,8 @@ enum Kind {
     LeaseChanges(List<LeaseChange>),
     #[prost(message, tag = "22")]
     Fitness(WorkerCoverage),
+    #[prost(message, tag = "267")]
+    Activities(Box<ActivityProbe>),
     #[prost(message, tag = "23")]
     Singleton(Found<Singleton>),
     #[prost(message, tag = "160")]
@@ -135,6 +138,8 @@ enum Kind {
     Signals(engine::partition::entities::signals::SignalsPage),
     #[prost(message, tag = "262")]
     ReceivedEvents(engine::partition::reset_descendants::Received),
+    #[prost(message, tag = "271")]
+    CallResult(Found<engine::partition::command::OperationResult>),
     #[prost(message, tag = "101")]
     Cursors(List<Cursors>),
     #[prost(message, tag = "102")]
@@ -168,22 +173,22 @@ struct WireMatches {
     #[prost(message, optional, tag = "3")]
     next_position: Option<Position>,
     #[prost(bool, tag = "4")]
-    lacks_index: bool,
+    needs_scan: bool,
 }
 
 impl WireMatches {
-    fn of(Matches { count, page, next_position, lacks_index }: &Matches) -> Self {
+    fn of(Matches { count, page, next_position, needs_scan }: &Matches) -> Self {
         Self {
             count: *count,
             page: page.into(),
             next_position: next_position.clone(),
-            lacks_index: *lacks_index,
+            needs_scan: *needs_scan,
         }
     }
 
     fn read(self) -> Read<Matches> {
-        let Self { count, page, next_position, lacks_index } = self;
-        Ok(Matches { count, page: page.read()?, next_position, lacks_index })
+        let Self { count, page, next_position, needs_scan } = self;
+        Ok(Matches { count, page: page.read()?, next_position, needs_scan })
     }
 }
 
@@ -233,8 +238,10 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Placements(placements)) => Kind::Placements(list(placements)),
         Ok(QueryResult::Leases(leases)) => Kind::Leases(List { items: leases.clone() }),
         Ok(QueryResult::LeaseChanges(changes)) => Kind::LeaseChanges(List { items: changes.clone() }),
+        Ok(QueryResult::Activities(probe)) => Kind::Activities(probe.clone()),
         Ok(QueryResult::Fitness(coverage)) => Kind::Fitness(coverage.clone()),
         Ok(QueryResult::Collections(result)) => Kind::Collections(result.clone()),
+        Ok(QueryResult::CallResult(result)) => Kind::CallResult(Found { found: result.clone() }),
         Ok(QueryResult::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
         Ok(QueryResult::Members((members, _))) => Kind::Members(members.encode()),
         Ok(QueryResult::Credentials(credentials)) => Kind::Credentials(list(credentials)),
@@ -307,8 +314,10 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         }
         Kind::Leases(leases) => QueryResult::Leases(leases.items),
         Kind::LeaseChanges(changes) => QueryResult::LeaseChanges(changes.items),
+        Kind::Activities(probe) => QueryResult::Activities(probe),
         Kind::Fitness(coverage) => QueryResult::Fitness(coverage),
         Kind::Collections(result) => QueryResult::Collections(result),
+        Kind::CallResult(result) => QueryResult::CallResult(result.found),
         Kind::Singleton(held) => QueryResult::Singleton(held.found),
         Kind::Credentials(of) => QueryResult::Credentials(all(of.items, WireCredential::read)?),
         Kind::Reports(reports) => QueryResult::Reports(reports.items),

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use ::partition::dispatch::{Filter, Needed, WorkerCoverage};
 use ::partition::maintenance::MaintenanceStatus;
 use ::partition::messages::{Outcome, Query, QueryResult, ReplicationProgress, Unavailable};
-use engine::catalog::backup::{BackupConfig, Backups, Origin};
-use engine::catalog::recovery::{Founded, RecoveryJob};
+use engine::catalog::backup::{Backups, Origin};
+use engine::catalog::recovery::{LineageStart, RecoveryJob};
 use engine::catalog::{
     Approval, AuditEventView, AuditPage, ClusterSettings, CredentialView, HubView, Lease, LeaseChange,
     LeaseMove, LeasePolicy, Link, Mode, NodeState, NodeView, PlacementView, ReplicaView, Role, Survive,
@@ -15,11 +15,11 @@ use engine::event::FailureDetails;
 use engine::id::{Epoch, HubId, LeaseEpoch, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::collections::{ItemScan, ReadResult, Selection};
-use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
+use engine::partition::command::{Command, Parent, Purge, RaiseEvent, RequestId, Section};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::feed::command::{LeaseCursor, LeaseEvent};
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
-use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
+use engine::partition::maintenance::{BackupConfig, Cursors, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::relations::FactsPage;
 use engine::partition::schedules::ScheduleView;
@@ -70,6 +70,7 @@ fn view(waiting: Waiting) -> InstanceView {
         output: Some("1".to_owned()),
         custom_status: None,
         failure: Some(FailureDetails::new("t", "m".to_owned())),
+        status_changed: None,
     }
 }
 
@@ -84,6 +85,7 @@ fn entity_view() -> EntityView {
         state: Some(String::new()),
         stuck: None,
         is_stopped: true,
+        requests: Vec::new(),
     }
 }
 
@@ -96,6 +98,7 @@ fn hub() -> HubView {
         backup: BackupConfig { generation: 3, ..Default::default() },
         former_locations: vec!["s3://former".to_owned()],
         origin: Some(Origin { lineage: 2, ..Default::default() }),
+        key_partitions: 0,
         id: HubId(3),
         name: "pay".to_owned(),
         partitions: 16,
@@ -114,7 +117,9 @@ fn hub() -> HubView {
 }
 
 const CLUSTER_SETTINGS: ClusterSettings = ClusterSettings {
+    erasures: 0,
     backup_generation: 3,
+    audit_imported: 5,
     encrypts_backups: false,
     upgrades_version: 6,
     recovery_version: 4,
@@ -156,7 +161,7 @@ fn placement() -> PlacementView {
         version: 2,
         fencing: None,
         left: vec![NodeId(9)],
-        founded: Some(Founded { lineage: 2, index: 40 }),
+        founded: Some(LineageStart { lineage: 2, index: 40 }),
     }
 }
 
@@ -199,6 +204,7 @@ fn letter() -> DeadLetter {
         version: Some(String::new()),
         reason: "because".to_owned(),
         lease: Some(LeaseEvent { from: "west".to_owned(), ..LeaseEvent::default() }),
+        carried: Some(Box::default()),
     };
     DeadLetter { event, why: "no".to_owned(), attempts: 2, at: at(3), again: true }
 }
@@ -240,6 +246,7 @@ fn sample_queries() -> Vec<Query> {
         Query::FeedLetters { subscription: "mail".to_owned(), after: 3, limit: 4 },
         Query::Meta,
         Query::Hubs,
+        Query::Hub { name: "orders".to_owned() },
         Query::Nodes,
         Query::Placements { hub: HubId(3), name: None },
         Query::Placements { hub: HubId(3), name: Some("orders".to_owned()) },
@@ -248,7 +255,9 @@ fn sample_queries() -> Vec<Query> {
         Query::LeaseChanges { hub: HubId(3) },
         Query::Members,
         Query::Fitness(worker_coverage()),
+        Query::Activities(Box::default()),
         Query::Collections(Box::new(Selection::Items(ItemScan { limit: 3, ..Default::default() }).into())),
+        Query::CallResult(RequestId::of_key("k", "0")),
         Query::Singleton { name: "cron".to_owned() },
         Query::Credentials,
         Query::Approvals,
@@ -403,13 +412,15 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Leases(vec![lease()]),
         QueryResult::LeaseChanges(vec![lease_change()]),
         QueryResult::Fitness(worker_coverage()),
+        QueryResult::Activities(Box::default()),
         QueryResult::Collections(Box::new(ReadResult { next: Some("k".to_owned()), ..Default::default() })),
+        QueryResult::CallResult(Some(Default::default())),
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
         QueryResult::Search(Matches {
             next_position: Some(Default::default()),
-            lacks_index: true,
+            needs_scan: true,
             count: 7,
             page: InstancesPage { instances: Vec::new(), next: Some(instance("z")) },
         }),
@@ -485,6 +496,7 @@ fn variant_of_query(query: &Query) -> usize {
         Query::FeedLetters { .. } => 13,
         Query::Meta => 14,
         Query::Hubs => 15,
+        Query::Hub { .. } => 44,
         Query::Nodes => 16,
         Query::Placements { .. } => 17,
         Query::Members => 18,
@@ -493,8 +505,10 @@ fn variant_of_query(query: &Query) -> usize {
         Query::Credentials => 21,
         Query::AuditEvents { .. } => 22,
         Query::Fitness(_) => 23,
+        Query::Activities(_) => 45,
         Query::Collections(_) => 38,
         Query::Singleton { .. } => 24,
+        Query::CallResult(_) => 45,
         Query::Approvals => 25,
         Query::Reports => 26,
         Query::Lease { .. } => 27,
@@ -543,8 +557,10 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Credentials(_) => 20,
         QueryResult::AuditEvents(_) => 21,
         QueryResult::Fitness(_) => 22,
+        QueryResult::Activities(_) => 42,
         QueryResult::Collections(_) => 36,
         QueryResult::Singleton(_) => 23,
+        QueryResult::CallResult(_) => 42,
         QueryResult::Approvals(_) => 24,
         QueryResult::Reports(_) => 25,
         QueryResult::Children(_) => 26,
@@ -573,7 +589,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_query_round_trips() {
-    assert_no_gap(sample_queries().iter().map(variant_of_query), 44);
+    assert_no_gap(sample_queries().iter().map(variant_of_query), 46);
     for original in sample_queries() {
         assert_eq!(decode_query(encode_query(&original)), Ok(original));
     }
@@ -581,7 +597,7 @@ fn every_query_round_trips() {
 
 #[test]
 fn every_query_result_round_trips() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 42);
+    assert_no_gap(answers().iter().map(variant_of_answer), 43);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

@@ -10,20 +10,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::NodeId;
+use futures_util::future::BoxFuture;
 use platform::Clock;
 use runtime::observe::codes;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
 
 use super::ca::CertificateAuthority;
 use super::discovery::{SecretFile, Stops};
 use super::files::{Files, NodeRecord};
-use super::{bootstrap, is_for, tokens};
+use super::{bootstrap, tokens};
 use crate::Refusal;
+use crate::credentials::is_for;
 use crate::net::handshake::HandshakeError;
-use crate::net::tls;
 use crate::net::wire::{HANDSHAKE_BYTES_MAX, Incoming, PROTOCOL, PROTOCOL_OLDEST, write_message};
+use crate::net::{JoinHandler, tls};
 
 /// Timeout for registration in the catalog, which may briefly have no leader.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(20);
@@ -199,7 +203,7 @@ impl Joins {
     }
 
     /// Serves one request; `None` if it was a renewal. `nodes` holds the addresses of the other nodes.
-    pub(crate) async fn serve_request<S: AsyncRead + AsyncWrite + Unpin>(
+    async fn serve_request<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         mut stream: S,
         nodes: BTreeMap<NodeId, String>,
@@ -342,5 +346,20 @@ impl Joins {
             tokens::use_up(&files, &secret, &public_key, replaces.as_deref(), now)
         });
         bound.await.unwrap_or_else(|error| Err(Refusal::new(&codes::INTERNAL, error.to_string())))
+    }
+}
+
+impl JoinHandler for Joins {
+    fn serve(
+        &self,
+        stream: TlsStream<TcpStream>,
+        nodes: BTreeMap<NodeId, String>,
+        wait_max: Duration,
+    ) -> BoxFuture<'_, Result<Option<NodeId>, HandshakeError>> {
+        if stream.get_ref().1.alpn_protocol() == Some(tls::BOOTSTRAP) {
+            Box::pin(self.serve_bootstrap(stream, nodes))
+        } else {
+            Box::pin(self.serve_request(stream, nodes, wait_max))
+        }
     }
 }

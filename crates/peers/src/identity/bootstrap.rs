@@ -14,8 +14,8 @@ use runtime::observe::codes;
 
 use super::ca::{CertificateAuthority, new_key};
 use super::files::{Files, NodeRecord};
-use super::{ClusterId, NodeCredentials, Unusable};
 use crate::Refusal;
+use crate::credentials::{ClusterId, NodeCredentials, Unusable};
 
 /// The number of the first node.
 pub const FIRST: NodeId = NodeId(1);
@@ -55,6 +55,18 @@ pub fn found(
     now: Duration,
     entropy: &dyn Entropy,
 ) -> Result<NodeRecord, Refusal> {
+    found_with(files, (name, address), None, now, entropy)
+}
+
+/// Like [`found`], optionally with the certificate and key of a lost cluster's CA. The cluster id is new all the same,
+/// so that the nodes of that cluster are rejected if they return.
+pub fn found_with(
+    files: &Files,
+    (name, address): (&str, &str),
+    ca: Option<(&str, &str)>,
+    now: Duration,
+    entropy: &dyn Entropy,
+) -> Result<NodeRecord, Refusal> {
     check(name, address)?;
     if let Some(kept) = files.read()? {
         let text = format!("it is node {} of cluster {}", kept.node, kept.cluster);
@@ -76,7 +88,11 @@ pub fn found(
         Ok(NodeCredentials { ca: authority.certificate_pem().to_owned(), certificate, key: key.pem })
     };
     let unusable = |error: Unusable| Refusal::new(&codes::IDENTITY_UNUSABLE, error.to_string());
-    let authority = CertificateAuthority::found(cluster, now).map_err(unusable)?;
+    let authority = match ca {
+        Some((certificate, key)) => CertificateAuthority::load(cluster, certificate.to_owned(), key),
+        None => CertificateAuthority::found(cluster, now),
+    };
+    let authority = authority.map_err(unusable)?;
     let credentials = credentials(&authority).map_err(unusable)?;
     files.persist_ca_key(&authority)?;
     files.keep(&kept, &credentials)?;

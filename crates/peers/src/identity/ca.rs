@@ -12,8 +12,8 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 
-use super::validity::{has_key, is_signed};
-use super::{ClusterId, Unusable, host_of};
+use super::validity::{common_name, has_key, is_signed};
+use crate::credentials::{ClusterId, Unusable, host_of};
 
 /// How far a node's clock may be behind the issuer's.
 const BACKDATED: Duration = Duration::from_secs(7 * 86_400);
@@ -68,7 +68,7 @@ impl CertificateAuthority {
     /// Creates a CA; `now` is wall-clock time.
     pub fn found(cluster: ClusterId, now: Duration) -> Result<Self, Unusable> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("generate a key"))?;
-        let mut params = authority_params(cluster)?;
+        let mut params = authority_params(&name_of(cluster))?;
         set_validity(&mut params, now, AUTHORITY_YEARS);
         let certificate = params.self_signed(&key).map_err(failed("sign the CA certificate"))?.pem();
         Ok(Self { cluster, issuer: Issuer::new(params, key), certificate })
@@ -84,7 +84,14 @@ impl CertificateAuthority {
             let why = "it does not match the CA certificate".to_owned();
             return Err(Unusable::Text { what: "the CA key", why });
         }
-        Ok(Self { cluster, issuer: Issuer::new(authority_params(cluster)?, key), certificate })
+        let params = authority_params(&common_name(&parsed).unwrap_or_default())?;
+        Ok(Self { cluster, issuer: Issuer::new(params, key), certificate })
+    }
+
+    /// Whether it was created for this cluster, and not for one that this cluster was restored from.
+    pub(super) fn is_native(&self) -> bool {
+        let own = CertificateDer::from_pem_slice(self.certificate.as_bytes()).ok();
+        own.and_then(|own| common_name(&own)) == Some(name_of(self.cluster))
     }
 
     /// Its certificate, PEM.
@@ -153,10 +160,14 @@ fn params_for(
     Ok(params)
 }
 
-fn authority_params(cluster: ClusterId) -> Result<CertificateParams, Unusable> {
+fn name_of(cluster: ClusterId) -> String {
+    format!("authority of {cluster}")
+}
+
+fn authority_params(name: &str) -> Result<CertificateParams, Unusable> {
     let mut params = CertificateParams::new([]).map_err(failed("name a certificate"))?;
     params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, format!("authority of {cluster}"));
+    params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)

@@ -10,8 +10,9 @@ use runtime::observe::codes;
 
 use super::ca::{CertificateAuthority, new_key};
 use super::files::{Files, NodeRecord};
-use super::{NodeCredentials, Unusable, certificate, tokens};
+use super::tokens;
 use crate::Refusal;
+use crate::credentials::{ClusterId, NodeCredentials, Unusable};
 
 const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
 
@@ -30,13 +31,13 @@ pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
 }
 
 /// [`make`] without a data directory.
-pub fn make_for(cluster: super::ClusterId, now: Duration) -> Result<String, Refusal> {
+pub fn make_for(cluster: ClusterId, now: Duration) -> Result<String, Refusal> {
     let authority = CertificateAuthority::found(cluster, now).map_err(|why| invalid(&why))?;
     Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
 }
 
 /// Makes a stopped node trust only the CA from [`make`], and invalidates its join tokens. A CA of another
-/// cluster is rejected before any change. Safe to repeat after a crash.
+/// cluster is rejected before any change, unless the node already trusts it. Safe to repeat after a crash.
 pub fn take(files: &Files, created: &str, key: Key, now: Duration) -> Result<NodeRecord, Refusal> {
     let kept = files.of_a_node()?;
     let (ca, ca_key) = created.split_at(created.find(KEY_BEGINS).unwrap_or(created.len()));
@@ -44,8 +45,7 @@ pub fn take(files: &Files, created: &str, key: Key, now: Duration) -> Result<Nod
         CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| invalid(&why))?;
     let own = new_key().map_err(|why| invalid(&why))?;
     let signed = authority.sign(kept.node, &own.public, now).map_err(|why| invalid(&why))?;
-    // The issuer name contains this cluster's id, so another cluster's CA fails verification.
-    if !certificate("the new certificate", &signed).is_ok_and(|it| authority.has_signed(&it, &own.public)) {
+    if !authority.is_native() && files.ca_certificate()? != ca {
         let why = format!("it was not issued for cluster {}", kept.cluster);
         return Err(invalid(&Unusable::Text { what: "the CA", why }));
     }
@@ -72,6 +72,7 @@ mod tests {
     use super::super::bootstrap::found;
     use super::super::validity::is_signed;
     use super::*;
+    use crate::credentials::certificate;
     use crate::net::testing::NOW;
 
     fn founded(seed: u64) -> (SimDisk, Files, NodeRecord) {

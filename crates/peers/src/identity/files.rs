@@ -27,8 +27,8 @@ use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
 
 use super::ca::{CertificateAuthority, NewKey, new_key};
-use super::{ClusterId, Identity, NodeCredentials, Unusable};
 use crate::Refusal;
+use crate::credentials::{ClusterId, Identity, NodeCredentials, Unusable};
 
 const IDENTITY: &str = "identity.json";
 const CA: &str = "ca.pem";
@@ -184,6 +184,11 @@ impl Files {
         identity.map_err(|error| self.unusable(&error))
     }
 
+    /// The CA's certificate, PEM.
+    pub fn ca_certificate(&self) -> Result<String, Refusal> {
+        self.read_needed(CA)
+    }
+
     /// The CA, if this node has its key and can admit others.
     pub fn authority(&self, kept: &NodeRecord) -> Result<Option<CertificateAuthority>, Refusal> {
         let Some(key) = self.read_file(CA_KEY)? else { return Ok(None) };
@@ -303,7 +308,7 @@ impl Files {
     }
 
     /// Whether a node has run in the data directory. An empty `log/` does not count: an unmounted disk leaves one.
-    pub(super) fn has_data(&self) -> Result<bool, Refusal> {
+    pub fn has_data(&self) -> Result<bool, Refusal> {
         let log = self.data_dir.join("log/format");
         self.disk.exists(&log).map_err(|error| self.failed("look for", &log, &error))
     }

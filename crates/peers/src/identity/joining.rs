@@ -14,11 +14,12 @@ use runtime::observe::codes;
 use tokio::time::timeout;
 
 use super::admission::{Answer, Request};
+use super::bootstrap;
 use super::ca::NewKey;
 use super::files::{Files, NodeRecord};
 use super::tokens::JoinToken;
-use super::{ClusterId, Fingerprint, Identity, NodeCredentials, bootstrap, is_for};
 use crate::Refusal;
+use crate::credentials::{ClusterId, Fingerprint, Identity, NodeCredentials, is_for};
 use crate::net::handshake::HandshakeError;
 use crate::net::wire::{Incoming, PROTOCOL, PROTOCOL_OLDEST, write_message};
 use crate::net::{Connector, tls};

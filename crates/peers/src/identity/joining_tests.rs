@@ -8,7 +8,7 @@ use engine::id::NodeId;
 use platform::fault::{Restart, SimClock, SimDisk, SimEntropy};
 use platform::{Disk, Mode};
 use runtime::observe::codes::{self, Code};
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use tokio::net::TcpListener;
 
 use super::admission::{AdmissionRequest, Admitted, Joins, NodeAdmitter};
@@ -76,12 +76,12 @@ fn start(
     files: &Files,
     kept: &NodeRecord,
     listener: TcpListener,
-    joins: Option<Arc<Joins>>,
+    joins: Option<Arc<dyn crate::net::JoinHandler>>,
     handler: Arc<RecordingHandler>,
 ) -> Arc<Sessions> {
     let start = Start {
         expelled: Vec::new(),
-        agreed: Agreed::not_yet(),
+        cluster_version: ClusterVersion::not_yet(),
         identity: Arc::new(files.identity(kept).unwrap()),
         incarnation: kept.node.0,
         listener,

@@ -5,22 +5,21 @@
 //! key starts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::NodeId;
 use platform::Clock;
 use runtime::observe::codes;
 use runtime::observe::metrics::{Certificate, Metrics};
-use rustls::pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use super::admission::Request;
 use super::files::{Files, NodeRecord};
 use super::joining::{ANSWERED_WITHIN, refusal, submit};
 use super::validity::{begins_after, end_of, is_signed};
-use super::{Identity, certificate, is_for};
 use crate::Refusal;
+use crate::credentials::{Identity, certificate, is_for};
 use crate::net::Connector;
 use crate::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 
@@ -35,7 +34,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Renews this node's certificate when it is due.
 #[derive(Debug)]
-pub struct Renewing {
+pub struct CertificateRenewer {
     /// The node's identity files.
     pub files: Files,
     /// The node's record.
@@ -50,7 +49,7 @@ pub struct Renewing {
     pub signing_clock: Arc<dyn Clock>,
 }
 
-impl Renewing {
+impl CertificateRenewer {
     /// Checks periodically until cancelled. `nodes` returns the peers' current addresses.
     pub async fn run(&self, metrics: Arc<Metrics>, nodes: impl Fn() -> BTreeMap<NodeId, String>) {
         let mut warned_at = None;
@@ -159,24 +158,5 @@ impl Renewing {
         self.identity.shown.renew(new);
         tracing::info!(node = self.kept.node.0, "renewed the node certificate");
         Ok(())
-    }
-}
-
-/// The certificate that a node presents, replaceable at run time.
-#[derive(Debug, Clone)]
-pub(crate) struct PresentedCertificate(Arc<Mutex<CertificateDer<'static>>>);
-
-impl PresentedCertificate {
-    pub(super) fn new(certificate: CertificateDer<'static>) -> Self {
-        Self(Arc::new(Mutex::new(certificate)))
-    }
-
-    /// The current certificate.
-    pub(crate) fn now(&self) -> CertificateDer<'static> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn renew(&self, certificate: CertificateDer<'static>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = certificate;
     }
 }

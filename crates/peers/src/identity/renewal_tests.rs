@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::id::NodeId;
 use platform::fault::{SimClock, SimDisk, SimEntropy};
 use runtime::observe::codes;
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use tokio::net::TcpListener;
 
 use super::admission::Joins;
@@ -15,10 +15,10 @@ use super::bootstrap::found;
 use super::files::{Files, NodeRecord};
 use super::joining::join;
 use super::joining_tests::{Catalog, wanted};
-use super::renewal::Renewing;
+use super::renewal::CertificateRenewer;
 use super::tokens::make;
 use super::validity::{begins_after, end_of};
-use super::{Identity, is_for};
+use crate::credentials::{Identity, is_for};
 use crate::net::testing::{NOW, RecordingHandler, SILENCE_MAX};
 use crate::net::{Connector, Sessions, Settings, Start};
 
@@ -27,13 +27,13 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// A node that has started at the clock's time.
 struct Started {
     identity: Arc<Identity>,
-    renewing: Renewing,
+    renewing: CertificateRenewer,
     sessions: Arc<Sessions>,
     received: Arc<RecordingHandler>,
 }
 
-fn renewing(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Renewing {
-    Renewing {
+fn renewing(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> CertificateRenewer {
+    CertificateRenewer {
         files: files.clone(),
         kept: kept.clone(),
         identity: Arc::new(files.identity(kept).unwrap()),
@@ -51,7 +51,7 @@ async fn start(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Start
     let recorder = Arc::new(RecordingHandler::default());
     let sessions = Sessions::start(Start {
         expelled: Vec::new(),
-        agreed: Agreed::not_yet(),
+        cluster_version: ClusterVersion::not_yet(),
         identity: Arc::clone(&identity),
         incarnation: kept.node.0,
         listener: TcpListener::bind(&kept.address).await.unwrap(),

@@ -14,8 +14,8 @@ use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
 
 use super::files::{Files, Readers};
-use super::{ClusterId, Fingerprint};
 use crate::Refusal;
+use crate::credentials::{ClusterId, Fingerprint};
 
 const SECRET_BYTES: usize = 32;
 const CHECK_BYTES: usize = 4;
@@ -45,7 +45,7 @@ impl std::fmt::Debug for JoinToken {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Passed {
+struct WireToken {
     #[prost(string, tag = "1")]
     address: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -65,7 +65,7 @@ impl JoinToken {
     /// The token's text form.
     pub fn encode(&self) -> String {
         let (cluster, node) = self.maker;
-        let passed = Passed {
+        let wire = WireToken {
             address: self.address.clone(),
             fingerprint: self.fingerprint.0.to_vec(),
             secret: self.secret.to_vec(),
@@ -73,7 +73,7 @@ impl JoinToken {
             cluster: cluster.0.to_vec(),
             node: node.0,
         };
-        let mut bytes = passed.encode_to_vec();
+        let mut bytes = wire.encode_to_vec();
         bytes.extend_from_slice(&check(&bytes));
         URL_SAFE_NO_PAD.encode_to_string(&bytes)
     }
@@ -83,13 +83,13 @@ impl JoinToken {
         let parsed = || {
             let bytes = URL_SAFE_NO_PAD.decode_to_vec(text.trim()).ok()?;
             let (body, digits) = bytes.split_at_checked(bytes.len().checked_sub(CHECK_BYTES)?)?;
-            let passed = Passed::decode(body).ok().filter(|_| check(body) == digits)?;
+            let wire = WireToken::decode(body).ok().filter(|_| check(body) == digits)?;
             Some(Self {
-                address: passed.address,
-                fingerprint: Fingerprint(passed.fingerprint.try_into().ok()?),
-                maker: (ClusterId(passed.cluster.try_into().ok()?), NodeId(passed.node)),
-                secret: passed.secret.try_into().ok()?,
-                expires: Duration::from_secs(passed.expires),
+                address: wire.address,
+                fingerprint: Fingerprint(wire.fingerprint.try_into().ok()?),
+                maker: (ClusterId(wire.cluster.try_into().ok()?), NodeId(wire.node)),
+                secret: wire.secret.try_into().ok()?,
+                expires: Duration::from_secs(wire.expires),
             })
         };
         parsed().ok_or_else(|| {

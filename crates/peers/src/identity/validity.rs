@@ -1,12 +1,13 @@
-//! Reads the validity period and public key of a certificate. Handshakes are verified in `net::tls`.
+//! Reads the validity period, names and public key of a certificate. Handshakes are verified in `net::tls`.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
-use x509_parser::prelude::{ASN1Time, X509Certificate, parse_x509_certificate};
+use x509_parser::prelude::{ASN1Time, GeneralName, X509Certificate, parse_x509_certificate};
 
 /// The expiry time since the Unix epoch, or `None` if the certificate is malformed.
 pub fn end_of(certificate: &CertificateDer<'_>) -> Option<Duration> {
@@ -38,6 +39,29 @@ pub(super) fn is_signed(
 /// Whether `public_key`, in its raw encoding, is the certificate's subject key.
 pub(super) fn has_key(certificate: &CertificateDer<'_>, public_key: &[u8]) -> bool {
     parse(certificate).is_some_and(|parsed| *parsed.public_key().subject_public_key.data == *public_key)
+}
+
+/// The common name of the certificate's subject.
+pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    Some(parse(certificate)?.subject().iter_common_name().next()?.as_str().ok()?.to_owned())
+}
+
+/// The host names and addresses in a certificate, if `ca` has issued it.
+pub(super) fn hosts(certificate: &CertificateDer<'_>, ca: &CertificateDer<'_>) -> Option<Vec<String>> {
+    let parsed = parse(certificate)?;
+    let host = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let address = <[u8; 4]>::try_from(*bytes)
+                .map(IpAddr::from)
+                .or(<[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            Some(address.ok()?.to_string())
+        }
+        _ => None,
+    };
+    let hosts =
+        parsed.subject_alternative_name().ok()??.value.general_names.iter().filter_map(host).collect();
+    is_signed(certificate, ca, &parsed.public_key().subject_public_key.data).then_some(hosts)
 }
 
 fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {

@@ -52,7 +52,7 @@ impl Flow {
 
 /// A queue that shares bandwidth equally between flows.
 #[derive(Debug, Default)]
-pub(super) struct Fair {
+pub(super) struct FairQueue {
     /// Frames and their sizes, by finishing round and then by arrival. No round is empty.
     frames: BTreeMap<u64, VecDeque<(usize, Frame)>>,
     /// The buffer of the last finished round, for the next one.
@@ -64,7 +64,7 @@ pub(super) struct Fair {
     len: usize,
 }
 
-impl Fair {
+impl FairQueue {
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn heartbeats_and_leases_overtake_large_frames_of_other_flows() {
-        let mut queue = Fair::default();
+        let mut queue = FairQueue::default();
         for number in 0..4 {
             (1..=8).for_each(|partition| queue.push(LONG, of(partition, number)));
             queue.push(LONG, Kind::Work(Work::default()).into());
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn endless_small_frames_delay_a_large_one_only_by_its_own_size() {
-        let mut queue = Fair::default();
+        let mut queue = FairQueue::default();
         queue.push(LONG, of(1, 0));
         let overtaken = (0..10_000).position(|number| {
             queue.push(1 << 10, of(0, number));
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn every_frame_of_a_flow_leaves_once_and_in_order() {
-        let (random, mut queue) = (SimEntropy::new(1), Fair::default());
+        let (random, mut queue) = (SimEntropy::new(1), FairQueue::default());
         let (mut pushed, mut popped) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for number in 0..20_000 {
             if number < 10_000 && random.chance(500) {
@@ -160,7 +160,7 @@ mod tests {
         let reply_frame = |bytes: usize| {
             Frame::from(Kind::CallReply(CallReply { call: 1, outcome: vec![0; bytes].into() }))
         };
-        let mut queue = Fair::default();
+        let mut queue = FairQueue::default();
         for bytes in [LONG, LONG, 40] {
             queue.push(bytes, reply_frame(bytes));
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use engine::id::NodeId;
 use runtime::observe::codes;
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use runtime::transport::links::Peer;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
@@ -22,11 +22,11 @@ use super::table::{Occupied, Place, Table};
 use super::tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Hello, Incoming, PROTOCOL, PROTOCOL_OLDEST, Verdict, write_message};
 use crate::Refusal;
-use crate::identity::{ClusterId, Identity, is_for};
+use crate::credentials::{ClusterId, Identity, is_for};
 
 /// Why a connection did not become a session.
 #[derive(Debug)]
-pub(crate) enum HandshakeError {
+pub enum HandshakeError {
     /// This node rejected the peer.
     Refused(Refusal),
     /// The peer rejected this node.
@@ -60,15 +60,15 @@ pub(super) struct Dialled {
 
 /// This process's side of the handshake.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct LocalSide {
     /// The cluster version. Peers that do not support it are rejected.
-    pub(super) agreed: Agreed,
+    pub(super) cluster_version: ClusterVersion,
     pub(super) identity: Arc<Identity>,
     pub(super) incarnation: u64,
     pub(super) clones: CloneDetector,
 }
 
-impl Own {
+impl LocalSide {
     /// Runs the handshake. `dialled` is set for outbound connections.
     pub(super) async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
@@ -94,7 +94,7 @@ impl Own {
         let peer = Peer { node: NodeId(hello.node), incarnation: hello.incarnation };
         let is_relayed = hello.is_relayed || dialled.is_some_and(|it| it.is_relayed);
         let place = if self.identity.node < peer.node {
-            agreed(&incoming.read_message(&mut stream).await.map_err(tls::classify_error)?)?;
+            check_verdict(&incoming.read_message(&mut stream).await.map_err(tls::classify_error)?)?;
             match claim(table, &peer, is_relayed).await {
                 Ok(place) => {
                     write_message(&mut stream, &Verdict::default()).await.map_err(tls::classify_error)?;
@@ -112,7 +112,7 @@ impl Own {
             }
         } else {
             write_message(&mut stream, &Verdict::default()).await.map_err(tls::classify_error)?;
-            agreed(&incoming.read_message(&mut stream).await.map_err(tls::classify_error)?)?;
+            check_verdict(&incoming.read_message(&mut stream).await.map_err(tls::classify_error)?)?;
             take(table, &peer, is_relayed).await?
         };
         // Check again: a node expelled during the handshake had no session to close.
@@ -150,7 +150,7 @@ impl Own {
     fn hello(&self) -> Hello {
         Hello {
             protocol: PROTOCOL,
-            protocol_oldest: self.agreed.oldest(),
+            protocol_oldest: self.cluster_version.oldest(),
             cluster: self.identity.cluster.0.to_vec(),
             node: self.identity.node.0,
             incarnation: self.incarnation,
@@ -169,7 +169,7 @@ impl Own {
         table: &Table,
     ) -> Result<(), Refusal> {
         let no = |code, text: String| Err(Refusal::new(code, text));
-        let oldest = self.agreed.oldest();
+        let oldest = self.cluster_version.oldest();
         if hello.protocol < oldest || PROTOCOL < hello.protocol_oldest {
             let text = format!(
                 "node {} ({}) supports peer protocol versions {} to {}, but node {} ({}) supports {oldest} \
@@ -254,7 +254,7 @@ fn shown(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(40).collect()
 }
 
-fn agreed(verdict: &Verdict) -> Result<(), HandshakeError> {
+fn check_verdict(verdict: &Verdict) -> Result<(), HandshakeError> {
     if verdict.spare {
         return Err(HandshakeError::Spare);
     }

@@ -16,7 +16,7 @@ use runtime::transport::frame::Frame;
 use runtime::transport::links::Lane;
 use tokio::sync::Notify;
 
-use super::fair::Fair;
+use super::fair::FairQueue;
 use super::wire::put;
 
 /// A lane's limits. An empty lane accepts one frame even if it exceeds them.
@@ -48,14 +48,14 @@ pub(super) enum Phase {
 
 #[derive(Debug)]
 struct Queue {
-    frames: Fair,
+    frames: FairQueue,
     bytes: usize,
     capacity: Capacity,
 }
 
 impl Queue {
     fn new(capacity: Capacity) -> Self {
-        Self { frames: Fair::default(), bytes: 0, capacity }
+        Self { frames: FairQueue::default(), bytes: 0, capacity }
     }
 
     fn push(&mut self, bytes: usize, frame: Frame) -> bool {

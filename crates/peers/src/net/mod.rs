@@ -7,7 +7,7 @@
 //! - `log_throttle`: rate-limited error logging.
 //!
 //! If two nodes have several connections, the node with the lower id chooses one and rejects the others while
-//! it lasts. Join requests arrive on the same listener and go to `identity`.
+//! it lasts. Join requests arrive on the same listener and go to a [`JoinHandler`].
 
 mod clones;
 pub mod connector;
@@ -34,5 +34,5 @@ mod sessions_tests;
 pub(super) mod testing;
 
 pub use self::connector::Connector;
-pub use self::sessions::{Sessions, Settings, Start};
-pub use self::tls::Wall;
+pub use self::sessions::{JoinHandler, Sessions, Settings, Start};
+pub use self::tls::ValidityClock;

@@ -7,7 +7,7 @@ use engine::id::NodeId;
 use platform::Clock;
 
 use super::{Connector, tls};
-use crate::identity::{ClusterId, Fingerprint, is_for};
+use crate::credentials::{ClusterId, Fingerprint, is_for};
 
 const PROBE_WAIT: Duration = Duration::from_secs(2);
 

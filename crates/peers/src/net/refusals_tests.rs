@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use engine::id::NodeId;
 use runtime::observe::codes::{self, Code};
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use rustls::pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use super::handshake::{Dialled, HandshakeError, Own};
+use super::handshake::{Dialled, HandshakeError, LocalSide};
 use super::table::{Place, Table};
 use super::testing::{NOW, World, clock, own};
 use super::tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, write_message};
-use crate::identity::ClusterId;
+use crate::credentials::ClusterId;
 
 type Ends = (client::TlsStream<TcpStream>, server::TlsStream<TcpStream>);
 
@@ -25,7 +25,7 @@ async fn sockets() -> (TcpStream, TcpStream) {
     (near.unwrap(), far.unwrap().0)
 }
 
-async fn tls(dialler: &Own, listener: &Own) -> Ends {
+async fn tls(dialler: &LocalSide, listener: &LocalSide) -> Ends {
     let (near, far) = sockets().await;
     let connector = TlsConnector::from(tls::dialling(&dialler.identity, clock()).unwrap());
     let acceptor = TlsAcceptor::from(tls::listening(&listener.identity, clock()).unwrap());
@@ -39,8 +39,8 @@ fn shown(chain: Option<&[CertificateDer<'static>]>) -> Option<CertificateDer<'st
 
 /// The outcome of a connection on the dialler's side and on the listener's.
 async fn meet(
-    (dialler, theirs): (&Own, &Arc<Table>),
-    (listener, ours): (&Own, &Arc<Table>),
+    (dialler, theirs): (&LocalSide, &Arc<Table>),
+    (listener, ours): (&LocalSide, &Arc<Table>),
     wanted: NodeId,
 ) -> (Result<Place, HandshakeError>, Result<Place, HandshakeError>) {
     let (near, far) = tls(dialler, listener).await;
@@ -61,7 +61,7 @@ fn refused(result: &Result<Place, HandshakeError>) -> &'static Code {
 }
 
 /// Checks that both sides get the same error code.
-async fn check_refused(dialler: &Own, listener: &Own, wanted: u64, code: &Code) {
+async fn check_refused(dialler: &LocalSide, listener: &LocalSide, wanted: u64, code: &Code) {
     let (ours, theirs) = (Table::new(), Table::new());
     let (near, far) = meet((dialler, &theirs), (listener, &ours), NodeId(wanted)).await;
     assert_eq!((refused(&near).id, refused(&far).id), (code.id, code.id), "{near:?} {far:?}");
@@ -140,7 +140,11 @@ async fn the_lower_id_decides_whether_a_second_connection_replaces_the_session()
 }
 
 /// A node's verdict and handshake result for a peer that supports only this protocol version.
-async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<Place, HandshakeError>) {
+async fn verdict_on(
+    node: &LocalSide,
+    other: &LocalSide,
+    protocol: u32,
+) -> (Verdict, Result<Place, HandshakeError>) {
     let (mut near, far) = tls(other, node).await;
     let certificate = shown(far.get_ref().1.peer_certificates());
     let table = Table::new();
@@ -164,7 +168,7 @@ async fn an_unsupported_version_is_refused_with_the_reason() {
     let world = World::new();
     let (low, high) = (own(world.identity(1), 1), own(world.identity(2), 1));
     // All nodes of its cluster know this version by now.
-    let late = Own { agreed: Agreed::default(), ..own(world.identity(1), 1) };
+    let late = LocalSide { cluster_version: ClusterVersion::default(), ..own(world.identity(1), 1) };
     let cases =
         [(&low, &high, 9), (&high, &low, 9), (&low, &high, PROTOCOL - 2), (&late, &high, PROTOCOL - 1)];
     for (node, other, protocol) in cases {
@@ -187,7 +191,7 @@ async fn the_previous_version_is_accepted_during_an_upgrade() {
 }
 
 /// Checks a rejection by TLS itself, which surfaces on the first read at the latest.
-async fn check_tls(dialler: &Own, listener: &Own, late: Duration, code: &Code) {
+async fn check_tls(dialler: &LocalSide, listener: &LocalSide, late: Duration, code: &Code) {
     let (near, far) = sockets().await;
     let late_clock = clock();
     late_clock.jump_wall(late);

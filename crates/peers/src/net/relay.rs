@@ -18,7 +18,7 @@ use super::sessions::{Addresses, Shared};
 use super::tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Incoming, Relay, Verdict, write_message};
 use crate::Refusal;
-use crate::identity::is_for;
+use crate::credentials::is_for;
 
 /// Relay candidates per attempt. In a larger cluster the next attempt tries others.
 const ASKED_MAX: usize = 3;

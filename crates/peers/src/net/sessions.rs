@@ -8,14 +8,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use engine::id::NodeId;
+use futures_util::future::BoxFuture;
 use platform::{Clock, Entropy};
-use runtime::accept::{Callers, accept};
+use runtime::accept::{ListenerKind, accept};
 use runtime::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use runtime::observe::codes;
 use runtime::observe::metrics::PeerTraffic;
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use runtime::transport::frame::Frame;
-use runtime::transport::links::{Carrier, FrameHandler, Lane, Peer};
+use runtime::transport::links::{FrameHandler, Lane, Peer, Transport};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -26,14 +27,13 @@ use tokio_rustls::server::TlsStream;
 use super::clones::CloneDetector;
 use super::connector::Connector;
 use super::dialler;
-use super::handshake::{EstablishedConnection, HandshakeError, Own};
+use super::handshake::{EstablishedConnection, HandshakeError, LocalSide};
 use super::log_throttle::LogThrottle;
 use super::relay;
 use super::table::Table;
 use super::tls;
 use crate::Refusal;
-use crate::identity::admission::Joins;
-use crate::identity::{Identity, Unusable};
+use crate::credentials::{Identity, Unusable};
 
 /// Maximum concurrent unauthenticated connections. Further ones wait in the listen backlog.
 const UNAUTHENTICATED_MAX: usize = 128;
@@ -59,6 +59,17 @@ impl Settings {
     }
 }
 
+/// Serves the connections of callers that are not members yet, or that renew their certificate.
+pub trait JoinHandler: Send + Sync + std::fmt::Debug {
+    /// Serves one connection, and returns the node that has joined, if any. `nodes` holds the other nodes' addresses.
+    fn serve(
+        &self,
+        stream: TlsStream<TcpStream>,
+        nodes: BTreeMap<NodeId, String>,
+        wait_max: Duration,
+    ) -> BoxFuture<'_, Result<Option<NodeId>, HandshakeError>>;
+}
+
 /// The inputs for starting peer networking.
 #[derive(Debug)]
 pub struct Start {
@@ -67,7 +78,7 @@ pub struct Start {
     /// A random id of this process.
     pub incarnation: u64,
     /// The cluster version.
-    pub agreed: Agreed,
+    pub cluster_version: ClusterVersion,
     /// Removed nodes, which are rejected from the first connection on.
     pub expelled: Vec<NodeId>,
     /// Accepts inbound peer connections.
@@ -78,7 +89,7 @@ pub struct Start {
     /// Opens outbound connections.
     pub way: Connector,
     /// Serves join requests, if this node may.
-    pub joins: Option<Arc<Joins>>,
+    pub joins: Option<Arc<dyn JoinHandler>>,
     /// For certificate validity and delays.
     pub clock: Arc<dyn Clock>,
     /// Source of backoff jitter.
@@ -90,7 +101,7 @@ pub struct Start {
 /// State shared by all networking tasks.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) own: Own,
+    pub(super) own: LocalSide,
     pub(super) table: Arc<Table>,
     pub(super) handler: Arc<dyn FrameHandler>,
     pub(super) settings: Settings,
@@ -106,7 +117,7 @@ pub(super) struct Shared {
     listening: Arc<ServerConfig>,
     /// TLS under the CA that a cluster recovery replaced. It only ever carries a refusal.
     retired: Option<Arc<ServerConfig>>,
-    joins: Option<Arc<Joins>>,
+    joins: Option<Arc<dyn JoinHandler>>,
     pub(super) quiet: LogThrottle,
     /// Whether a peer has proved that another process runs as this node.
     pub(super) is_clone: watch::Sender<bool>,
@@ -127,7 +138,7 @@ impl Sessions {
         let Start {
             identity,
             incarnation,
-            agreed,
+            cluster_version,
             expelled,
             listener,
             handler,
@@ -145,10 +156,10 @@ impl Sessions {
             carried: Semaphore::new(relay::RELAYED_MAX),
             listening: tls::listening(&identity, Arc::clone(&clock))?,
             retired: identity.retired.as_ref().and_then(|old| tls::listening(old, Arc::clone(&clock)).ok()),
-            own: Own {
+            own: LocalSide {
                 identity,
                 incarnation,
-                agreed,
+                cluster_version,
                 clones: CloneDetector::new(Arc::clone(&clock), settings.silence_max),
             },
             is_clone: watch::Sender::new(false),
@@ -214,7 +225,7 @@ impl Sessions {
     }
 }
 
-impl Carrier for Sessions {
+impl Transport for Sessions {
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool {
         self.shared.table.send(to, lane, frame)
     }
@@ -261,7 +272,7 @@ impl Supervisor {
                         self.know();
                     }
                 }
-                (stream, permit) = accept(&listener, &strangers, Callers::Peers) => {
+                (stream, permit) = accept(&listener, &strangers, ListenerKind::Peers) => {
                     let Ok(from) = stream.peer_addr() else { continue };
                     let Some(newcomer) = unauthenticated.admit(from.ip(), UNAUTHENTICATED_PER_ADDRESS_MAX) else { continue };
                     super::connector::hurry(&stream);
@@ -331,13 +342,7 @@ async fn handle_inbound(
         }
         Ok(InboundKind::Joiner(stream, joins)) => {
             let nodes = known.borrow().clone();
-            let is_bootstrap = stream.get_ref().1.alpn_protocol() == Some(tls::BOOTSTRAP);
-            let admitted = if is_bootstrap {
-                Box::pin(joins.serve_bootstrap(stream, nodes)).await
-            } else {
-                joins.serve_request(stream, nodes, wait_max).await
-            };
-            match admitted {
+            match joins.serve(stream, nodes, wait_max).await {
                 Ok(Some(node)) => tracing::info!(node = node.0, %from, "a node has joined the cluster"),
                 Ok(None) => {}
                 Err(error) => shared.quiet.log_inbound(from, &error),
@@ -354,7 +359,7 @@ enum InboundKind {
     /// A relay request.
     Relay(TlsStream<TcpStream>),
     /// A node that wants to join.
-    Joiner(TlsStream<TcpStream>, Arc<Joins>),
+    Joiner(TlsStream<TcpStream>, Arc<dyn JoinHandler>),
 }
 
 /// Completes TLS. A node that still trusts the retired CA is refused under that CA, so that it can verify the refusal.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::id::NodeId;
 use runtime::transport::frame::{CatalogMoved, Frame, Kind};
-use runtime::transport::links::{Carrier as _, Lane};
+use runtime::transport::links::{Lane, Transport as _};
 
 use super::testing::{Node, PeerEvent, Proxy, TIMEOUT, Wire, World, rows};
 

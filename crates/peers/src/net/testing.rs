@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::id::NodeId;
 use platform::fault::{SimClock, SimEntropy};
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use runtime::transport::frame::{Frame, Kind, Row, Rows};
 use runtime::transport::links::{FrameHandler, Peer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -17,10 +17,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::clones::CloneDetector;
-use super::handshake::Own;
+use super::handshake::LocalSide;
 use super::{Connector, Sessions, Settings, Start};
+use crate::credentials::{ClusterId, Identity, NodeCredentials};
 use crate::identity::ca::{CertificateAuthority, new_key};
-use crate::identity::{ClusterId, Identity, NodeCredentials};
 
 pub(crate) const NOW: Duration = Duration::from_secs(1_800_000_000);
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(500);
@@ -113,7 +113,7 @@ impl World {
         let address = listener.local_addr().unwrap();
         let recorder = Arc::new(RecordingHandler::default());
         let sessions = Sessions::start(Start {
-            agreed: Agreed::not_yet(),
+            cluster_version: ClusterVersion::not_yet(),
             expelled: Vec::new(),
             identity: Arc::new(self.identity(node)),
             incarnation,
@@ -140,9 +140,14 @@ pub(crate) fn clock() -> Arc<SimClock> {
 }
 
 /// One side of a handshake.
-pub(super) fn own(identity: Identity, incarnation: u64) -> Own {
+pub(super) fn own(identity: Identity, incarnation: u64) -> LocalSide {
     let clones = CloneDetector::new(clock(), SILENCE_MAX);
-    Own { identity: Arc::new(identity), incarnation, agreed: Agreed::not_yet(), clones }
+    LocalSide {
+        identity: Arc::new(identity),
+        incarnation,
+        cluster_version: ClusterVersion::not_yet(),
+        clones,
+    }
 }
 
 pub(super) struct Node {

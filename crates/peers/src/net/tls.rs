@@ -23,8 +23,7 @@ use rustls::{
 
 use super::handshake::HandshakeError;
 use crate::Refusal;
-use crate::identity::renewal::PresentedCertificate;
-use crate::identity::{Fingerprint, Identity, Unusable};
+use crate::credentials::{Fingerprint, Identity, PresentedCertificate, Unusable};
 
 /// The ALPN protocol of a peer session.
 pub(super) const SESSION: &[u8] = b"outlast-session";
@@ -33,13 +32,13 @@ pub(super) const RELAY_PROTOCOL: &[u8] = b"outlast-detour";
 /// The ALPN protocol of a join request.
 pub(crate) const JOIN: &[u8] = b"outlast-join";
 /// Probes and joins that are authenticated by the bootstrap secret.
-pub(super) const BOOTSTRAP: &[u8] = b"outlast-bootstrap";
+pub(crate) const BOOTSTRAP: &[u8] = b"outlast-bootstrap";
 
 /// The clock for certificate validity.
 #[derive(Debug)]
-pub struct Wall(pub Arc<dyn Clock>);
+pub struct ValidityClock(pub Arc<dyn Clock>);
 
-impl TimeProvider for Wall {
+impl TimeProvider for ValidityClock {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(self.0.wall()))
     }
@@ -53,7 +52,7 @@ pub(crate) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Ar
         .allow_unauthenticated()
         .build()
         .map_err(|error| Unusable::Tls { what: "load the CA certificate", why: error.to_string() })?;
-    let mut config = ServerConfig::builder_with_details(provider, Arc::new(Wall(clock)))
+    let mut config = ServerConfig::builder_with_details(provider, Arc::new(ValidityClock(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .with_client_cert_verifier(verifier)
@@ -69,8 +68,8 @@ pub(crate) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Ar
 pub(super) fn dialling(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Unusable> {
     let provider = runtime::crypto::provider();
     let trust = Trust::Authority(roots(&identity.ca)?);
-    let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
-    let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
+    let verifier = ClusterCaVerifier { trust, algorithms: algorithms(&provider) };
+    let mut config = ClientConfig::builder_with_details(provider, Arc::new(ValidityClock(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .dangerous()
@@ -119,8 +118,8 @@ fn without_certificate(
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<ClientConfig>, Unusable> {
     let provider = runtime::crypto::provider();
-    let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
-    let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
+    let verifier = ClusterCaVerifier { trust, algorithms: algorithms(&provider) };
+    let mut config = ClientConfig::builder_with_details(provider, Arc::new(ValidityClock(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .dangerous()
@@ -188,7 +187,7 @@ fn algorithms(provider: &CryptoProvider) -> WebPkiSupportedAlgorithms {
 
 /// Accepts any certificate from the cluster's CA, regardless of its name.
 #[derive(Debug)]
-struct OfCluster {
+struct ClusterCaVerifier {
     trust: Trust,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -216,7 +215,7 @@ impl Trust {
     }
 }
 
-impl ServerCertVerifier for OfCluster {
+impl ServerCertVerifier for ClusterCaVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -341,7 +340,7 @@ mod tests {
     fn a_joining_node_rejects_a_listener_certificate_as_a_node_certificate() {
         use rustls::pki_types::pem::PemObject as _;
 
-        use crate::identity::ClusterId;
+        use crate::credentials::ClusterId;
         use crate::identity::ca::CertificateAuthority;
         use crate::net::testing::NOW;
 
@@ -350,7 +349,7 @@ mod tests {
         let ca = der(authority.certificate_pem());
         let (shown, _) = authority.sign_for_clients(&["orders.example".to_owned()], NOW).unwrap();
         let trust = Trust::Fingerprint(Fingerprint::of(&ca));
-        let verifier = OfCluster { trust, algorithms: algorithms(&runtime::crypto::provider()) };
+        let verifier = ClusterCaVerifier { trust, algorithms: algorithms(&runtime::crypto::provider()) };
         let now = UnixTime::since_unix_epoch(NOW);
         assert!(verifier.verify_server_cert(&der(&shown), &[ca], &any_name(), &[], now).is_err());
     }

@@ -17,9 +17,9 @@ const TRUSTED_BYTES_MAX: usize = 1 << 20;
 const LENGTH_BYTES: usize = 4;
 
 /// This binary's protocol version.
-pub(crate) const PROTOCOL: u32 = engine::catalog::CLUSTER_VERSION;
+pub(crate) const PROTOCOL: u32 = engine::cluster_version::CLUSTER_VERSION;
 /// The oldest protocol version that it supports.
-pub(crate) const PROTOCOL_OLDEST: u32 = engine::catalog::CLUSTER_VERSION_OLDEST;
+pub(crate) const PROTOCOL_OLDEST: u32 = engine::cluster_version::CLUSTER_VERSION_OLDEST;
 
 /// The first message of each side.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

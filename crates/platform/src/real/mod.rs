@@ -18,6 +18,6 @@ pub use clock::RealClock;
 pub use descriptors::{descriptors_max, raise_descriptors_max};
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
-pub use ports::{TcpSocket, TcpState, client_user, listener_of, own_user, tcp_sockets};
+pub use ports::{client_user, listener_of, own_user, tcp_sockets};
 pub use thread::lower_priority;
 pub use usage::Usage;

@@ -2,50 +2,40 @@
 //!
 //! It is in `/proc`, so nothing is found on other systems or without permission.
 
-use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader};
-use std::net::{IpAddr, SocketAddr};
+use std::fs;
+use std::net::SocketAddr;
 
-/// The state of a TCP socket.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TcpState {
-    /// It accepts connections.
-    Listening,
-    /// It is connected in both directions.
-    Established,
-    /// It is connecting or closing.
-    Changing,
-}
+use procfs_core::net::{TcpNetEntries, TcpNetEntry, TcpState};
+use procfs_core::{ExplicitSystemInfo, FromReadSI as _};
 
-/// A socket that a process holds. IPv4-mapped addresses are given as IPv4.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TcpSocket {
-    /// The address of this end.
-    pub local: SocketAddr,
-    /// The address of the other end.
-    pub remote: SocketAddr,
-    /// Its state when the table was read.
-    pub state: TcpState,
-    /// The id of the user who created it.
-    pub user: u32,
-    /// Identifies it among a process's descriptors. Never 0.
-    pub inode: u64,
-}
+/// Only the byte order matters to the socket tables.
+const SYSTEM: ExplicitSystemInfo = ExplicitSystemInfo {
+    is_little_endian: cfg!(target_endian = "little"),
+    boot_time_secs: 0,
+    ticks_per_second: 0,
+    page_size: 0,
+};
 
-/// The sockets of this network namespace. Reading them blocks, for milliseconds on a busy machine.
-pub fn tcp_sockets() -> impl Iterator<Item = TcpSocket> {
-    let tables = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].into_iter().flat_map(File::open);
-    tables
-        .flat_map(|table| BufReader::new(table).lines().map_while(Result::ok))
-        .filter_map(|line| parse(&line))
+/// The sockets that processes hold in this network namespace. IPv4-mapped addresses are given as IPv4.
+///
+/// Reading them blocks, for milliseconds on a busy machine.
+pub fn tcp_sockets() -> impl Iterator<Item = TcpNetEntry> {
+    let paths = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].into_iter();
+    let sockets = paths.flat_map(|path| TcpNetEntries::from_file(path, &SYSTEM)).flat_map(|table| table.0);
+    // A socket that its process has closed has no inode, and the kernel shows it as root's.
+    sockets.filter(|it| it.inode != 0).map(|mut it| {
+        it.local_address = canonical(it.local_address);
+        it.remote_address = canonical(it.remote_address);
+        it
+    })
 }
 
 /// The user whose process on this machine holds a connection from `client` to `server`.
 pub fn client_user(client: SocketAddr, server: SocketAddr) -> Option<u32> {
     let ends = (canonical(client), canonical(server));
-    let find = || tcp_sockets().find(|it| (it.local, it.remote) == ends);
+    let find = || tcp_sockets().find(|it| (it.local_address, it.remote_address) == ends);
     // The kernel can skip a row if the table changes while it is read.
-    find().or_else(find).map(|it| it.user)
+    find().or_else(find).map(|it| it.uid)
 }
 
 /// The effective user id of this process.
@@ -71,47 +61,16 @@ fn has_open(pid: &str, wanted: &str) -> bool {
     targets.any(|target| target.as_os_str() == wanted)
 }
 
-fn listens_on(TcpSocket { local, state, .. }: &TcpSocket, address: SocketAddr) -> bool {
+fn listens_on(TcpNetEntry { local_address: local, state, .. }: &TcpNetEntry, address: SocketAddr) -> bool {
     let is_wildcard = local.ip().is_unspecified() && local.port() == address.port();
-    *state == TcpState::Listening && (is_wildcard || *local == address)
-}
-
-fn parse(line: &str) -> Option<TcpSocket> {
-    let fields: Vec<&str> = line.split_whitespace().collect();
-    let [_, local, remote, state, _, _, _, user, _, inode, ..] = fields[..] else { return None };
-    Some(TcpSocket {
-        local: parse_address(local)?,
-        remote: parse_address(remote)?,
-        state: match state {
-            "0A" => TcpState::Listening,
-            "01" => TcpState::Established,
-            _ => TcpState::Changing,
-        },
-        user: user.parse().ok()?,
-        // A socket that its process has closed has no inode, and the kernel shows it as root's.
-        inode: inode.parse().ok().filter(|inode| *inode != 0)?,
-    })
-}
-
-/// The kernel prints an IP address as 32-bit words in the machine's byte order.
-fn parse_address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let mut bytes = Vec::<u8>::new();
-    for at in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(bytes) {
-        Ok(short) => IpAddr::from(short),
-        Err(long) => IpAddr::from(<[u8; 16]>::try_from(long).ok()?),
-    };
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+    *state == TcpState::Listen && (is_wildcard || *local == address)
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-#[cfg(all(test, target_os = "linux", target_endian = "little"))]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::net::{TcpListener, TcpStream};
 
@@ -137,21 +96,19 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_other_states_and_ports_do_not_match() {
-        let line = "   0: 0100007F:0FA1 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 4242 1 0 100";
-        let listens = |line: &str, at: &str| listens_on(&parse(line).unwrap(), at.parse().unwrap());
-        assert_eq!(parse(line).map(|it| (it.user, it.inode)), Some((1_000, 4_242)));
-        assert!(listens(line, "127.0.0.1:4001"));
-        assert!(!listens(line, "127.0.0.2:4001") && !listens(line, "127.0.0.1:4002"));
-        assert!(!listens(&line.replace(" 0A ", " 01 "), "127.0.0.1:4001"));
-        assert_eq!(parse("  sl  local_address rem_address"), None);
+    fn only_a_listener_on_that_address_matches() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("it is bound");
+        let mut socket = tcp_sockets().find(|it| listens_on(it, address)).expect("it is listed");
+        assert!(!listens_on(&socket, SocketAddr::from(([127, 0, 0, 2], address.port()))));
+        assert!(!listens_on(&socket, SocketAddr::new(address.ip(), address.port() - 1)));
+        socket.state = TcpState::Established;
+        assert!(!listens_on(&socket, address));
     }
 
     #[test]
     fn a_mapped_address_equals_its_ipv4_address() {
-        let parse = |text| parse_address(text).unwrap().to_string();
-        assert_eq!(parse("0100007F:0FA1"), "127.0.0.1:4001");
-        assert_eq!(parse("0000000000000000FFFF00000100007F:0FA1"), "127.0.0.1:4001");
-        assert_eq!(parse("00000000000000000000000001000000:0FA1"), "[::1]:4001");
+        let parse = |text: &str| text.parse::<SocketAddr>().unwrap();
+        assert_eq!(canonical(parse("[::ffff:127.0.0.1]:4001")), parse("127.0.0.1:4001"));
     }
 }

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use rustix::time::{ClockId, clock_gettime};
 
 /// One measurement. `None` means that the system does not report the quantity.
@@ -32,7 +34,5 @@ impl Usage {
 }
 
 fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1_024)
+    Status::from_file("/proc/self/status").ok()?.vmrss?.checked_mul(1_024)
 }

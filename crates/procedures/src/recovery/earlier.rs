@@ -8,7 +8,6 @@ use archive::stage::Route;
 use archive::stage::salvage::{IntactEnd, LOG_END};
 use archive::{Archive, Bucket, Error, Timeline};
 use engine::catalog::HubView;
-use engine::catalog::backup::RELOCATION_SINCE;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
 use futures_util::future::join_all;
 use runtime::observe::codes::Code;
@@ -26,11 +25,8 @@ pub struct EarlierArchives {
 }
 
 impl EarlierArchives {
-    /// Reads the hub's history in all its locations. Before cluster version 6, a founder may be unable to use them.
+    /// Reads the hub's history in all its locations.
     pub(super) async fn find(host: &impl Host, hub: &HubView) -> Self {
-        if host.bucket(&hub.backup.url).is_ok_and(|it| it.cluster_version < RELOCATION_SINCE) {
-            return Self::default();
-        }
         let urls = BTreeSet::from_iter(hub.former_locations.iter().chain([&hub.backup.url]));
         let reads: Vec<_> = urls.into_iter().map(|url| Box::pin(read_location(host, hub, url))).collect();
         let (mut found, mut since, mut unread) = (Vec::new(), 0, None);

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use archive::stage::Entries;
 use archive::stage::recovery::last_archived;
 use archive::stage::salvage::{IntactEnd, LOG_END, committed_end, has_snapshots, intact_end};
-use archive::stage::{Entries, Meter};
-use archive::{Archive, Error, Timeline};
+use archive::{Archive, Error, Meter, Timeline};
 use engine::catalog::HubView;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, Selection, Trigger};
 use engine::id::LogId;

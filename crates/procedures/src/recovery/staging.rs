@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 
 use archive::stage::recovery::{self, SealedLog};
-use archive::stage::{Meter, Route, Source, StagedTable};
-use archive::{Archive, Error};
+use archive::stage::{Route, Source, StagedTable};
+use archive::{Archive, Error, Meter};
 use engine::catalog::HubView;
 use engine::catalog::backup::CutPoint;
 use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, RecoveryJob};
@@ -136,12 +136,15 @@ pub(super) async fn adopt(
     (job, hub): (&RecoveryJob, &HubView),
     part: &PartitionRecovery,
 ) -> Result<AdoptedTable, OperationError> {
+    // A replica that has missed an erasure keeps it unfinished, so only the archive needs the store's records.
+    let store = part.selected.from_archive.then(|| host.bucket(&job.backup.url)).transpose()?;
+    let erasures = Box::pin(host.erasures(&job.name, store.as_ref())).await?;
     let attempt = || {
         let (disk, (staged, ready)) = (seal_files(host, job, part).disk, paths(host, job, part));
-        let (job, part) = (job.clone(), part.clone());
+        let (job, part, erasures) = (job.clone(), part.clone(), erasures.clone());
         let group = group(&job, &part);
         let work = async move || {
-            let adopted = recovery::adopt(StagedTable::open(&disk, &staged)?, &job, &part)?;
+            let adopted = recovery::adopt(StagedTable::open(&disk, &staged)?, &job, &part, &erasures)?;
             snapshot::install(&*disk, &staged, &ready).map_err(Error::from)?;
             Ok(adopted)
         };

@@ -44,6 +44,10 @@ impl Driver {
         self.pacing.tick();
         self.mark_durable_for_new_witness();
         self.node.tick();
+        // Repeated, because the other replicas may not exist yet. A pre-vote leaves the term at 0.
+        if self.node.raft.term == 0 && self.config.first_candidate == Some(self.replica()) {
+            self.campaign();
+        }
     }
 
     pub(super) fn message(&mut self, from: ReplicaId, bytes: Bytes) -> Result<(), Refusal> {
@@ -199,12 +203,17 @@ impl Driver {
 
     /// Drops entries that the caller does not need and that every member has, ignoring members that lag too far.
     pub(super) fn compact(&mut self) {
+        self.compact_at_least(0);
+    }
+
+    /// Also drops the entries up to `index` that other members lack.
+    pub(super) fn compact_at_least(&mut self, index: u64) {
         let reach = match self.holds_too_much() {
             _ if self.keeps_for_others() => self.in_full_now(),
             true => self.needed_by_followers(),
             false => self.all_matched_now(),
         };
-        let reach = reach.min(self.needed_after_states());
+        let reach = reach.min(self.needed_after_states()).max(index);
         let upto = self.compact_wanted.min(reach).min(self.node.raft.raft_log.applied);
         if upto <= self.node.store().compacted().index {
             return;

@@ -32,7 +32,7 @@ use self::idle::IdleState;
 use self::pacing::Pacing;
 use self::recovery::Ballot;
 use self::sync_queue::SyncQueue;
-use self::witness::Full;
+use self::witness::FullyStoredIndex;
 use crate::election::Timeouts;
 use crate::error::Error;
 use crate::format::UnverifiedTail;
@@ -91,7 +91,7 @@ pub(crate) struct Driver {
     carried: BTreeMap<ReplicaId, u64>,
     /// The last index at each recent tick, oldest first.
     ends: VecDeque<u64>,
-    full: Full,
+    full: FullyStoredIndex,
     /// A durability marker covers this replica's log up to this index.
     marked_durable: u64,
     /// The same index for each other member, as reported to this leader.
@@ -158,6 +158,11 @@ impl Driver {
             Input::Compact { upto } => {
                 self.compact_wanted = self.compact_wanted.max(upto);
                 self.compact();
+                Ok(())
+            }
+            Input::Discard { upto } => {
+                self.compact_wanted = self.compact_wanted.max(upto);
+                self.compact_at_least(if self.keeps_for_others() { 0 } else { upto });
                 Ok(())
             }
             Input::ReadIndex { id } => self.read_index(id, Urgency::Now),

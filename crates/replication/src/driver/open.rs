@@ -31,7 +31,7 @@ use super::idle::IdleState;
 use super::recovery::Ballot;
 use super::recovery::listens_ticks;
 use super::sync_queue::SyncQueue;
-use super::witness::Full;
+use super::witness::FullyStoredIndex;
 use crate::election::Timeouts;
 use crate::error::Error;
 use crate::format::{EntryBytes, StateBytes, UnverifiedTail};
@@ -139,7 +139,7 @@ impl Driver {
             carried: BTreeMap::new(),
             pacing: super::Pacing::default(),
             ends: VecDeque::new(),
-            full: Full::default(),
+            full: FullyStoredIndex::default(),
             marked_durable: 0,
             agreement: ConsistencyCheck::default(),
             silent_ticks: BTreeMap::new(),

@@ -29,7 +29,7 @@ const RESERVE_PARTS: u64 = 4;
 
 /// The index up to which every full voter has the log, marked durable.
 #[derive(Debug, Default)]
-pub(super) struct Full {
+pub(super) struct FullyStoredIndex {
     /// The value reported by a leader.
     reported: u64,
     /// Upper bound on the value sent to a witness by this or any earlier leader.
@@ -40,7 +40,7 @@ pub(super) struct Full {
     asked: BTreeMap<u64, u32>,
 }
 
-impl Full {
+impl FullyStoredIndex {
     /// Earlier leaders cannot have reported more than this replica's last index.
     pub(super) fn begin_term(&mut self, last: u64) {
         self.announced = last;

@@ -1,5 +1,6 @@
 //! Tests of the public API over in-memory disks and network. The `sim` crate covers the real WAL and partitions.
 
+mod first_election;
 mod hostile_messages;
 mod idle_mode;
 mod members;

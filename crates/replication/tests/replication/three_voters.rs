@@ -213,6 +213,18 @@ fn nothing_is_compacted_before_every_voter_has_it() {
     }
 }
 
+#[test]
+fn entries_are_discarded_although_a_voter_lacks_them() {
+    let (mut cluster, leader) = settled();
+    let slow = leader % 3 + 1;
+    cluster.isolate(slow);
+    assert!(cluster.propose_at(leader, "erased").unwrap());
+    cluster.rest(4).unwrap();
+    let upto = cluster.group(leader).unwrap().commit();
+    cluster.input(leader, Input::Discard { upto }).unwrap();
+    assert_eq!(cluster.group(leader).unwrap().first_index(), upto + 1);
+}
+
 /// The leader and one follower acknowledge an entry that the third voter lacks. Then all lose power, and the follower's
 /// last acknowledged write is corrupted.
 fn with_corrupt_tail() -> Result<(Cluster, u64, u64, u64), Violation> {

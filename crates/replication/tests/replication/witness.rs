@@ -50,6 +50,16 @@ fn two_voters_and_a_witness_converge_under_random_faults() {
 }
 
 #[test]
+fn a_witness_discards_no_entry_that_a_voter_lacks() {
+    let (mut cluster, leader, other) = settled();
+    cluster.isolate(other);
+    assert_eq!(committed(&mut cluster, leader, 8), 8);
+    let upto = acknowledged(&cluster);
+    cluster.input(WITNESS.0, Input::Discard { upto }).expect("no violation");
+    assert!(cluster.group(WITNESS.0).is_some_and(|it| it.first_index() <= upto - 7));
+}
+
+#[test]
 fn surviving_voter_catches_up_from_the_witness() {
     let (mut cluster, lost, left) = settled();
     cluster.isolate(left);

@@ -9,8 +9,10 @@ pub mod unauthenticated;
 use std::fmt;
 use std::sync::Arc;
 
+pub use api::Action;
 use engine::catalog::{CredentialView, Role};
 use engine::id::{InstanceId, NodeId};
+use engine::partition::command::Command;
 
 /// Marks requests that a node sends to a caller-supplied address. Nodes reject them, because on a loopback
 /// listener they would run as [`Principal::Local`].
@@ -28,6 +30,14 @@ pub enum Principal {
 }
 
 impl Principal {
+    /// Names the caller in a command, if it has a credential.
+    pub fn sign(&self, mut command: Command) -> Command {
+        if let Self::Known(credential) = self {
+            command.set_caller(&credential.name);
+        }
+        command
+    }
+
     /// The caller's name in the audit log.
     pub fn name(&self) -> &str {
         match self {
@@ -36,33 +46,6 @@ impl Principal {
             Self::Known(credential) => &credential.name,
         }
     }
-}
-
-/// A permission that a role can grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Action {
-    /// Check that a task hub accepts calls.
-    Connect,
-    /// Read instances, their payloads and histories, hubs and nodes.
-    Read,
-    /// Read an instance's history, as a worker must to replay it.
-    Replay,
-    /// Start, signal, suspend, resume and terminate instances.
-    Write,
-    /// Remove instances.
-    Purge,
-    /// Receive and complete work items.
-    Work,
-    /// Create and delete task hubs, drain and remove nodes.
-    Administer,
-    /// Perform irreversible operations.
-    Recover,
-    /// Manage credentials and read the audit log.
-    Secure,
-    /// Manage hosted services, which run code on the nodes.
-    Deploy,
-    /// Forward requests, work and waits for clients and workers that another node has authorised.
-    Relay,
 }
 
 /// The target of an action.
@@ -76,8 +59,8 @@ pub enum Resource<'a> {
     Instance(&'a str, &'a InstanceId),
 }
 
-/// All roles, least privileged first.
-pub const ROLES: [Role; 7] = [
+/// All roles.
+pub const ROLES: [Role; 8] = [
     Role::Viewer,
     Role::Worker,
     Role::Client,
@@ -85,6 +68,7 @@ pub const ROLES: [Role; 7] = [
     Role::RecoveryAdmin,
     Role::SecurityAdmin,
     Role::Deployer,
+    Role::Monitor,
 ];
 
 /// A role's name.
@@ -97,20 +81,24 @@ pub fn role_name(role: Role) -> &'static str {
         Role::RecoveryAdmin => "recovery-admin",
         Role::SecurityAdmin => "security-admin",
         Role::Deployer => "deployer",
+        Role::Monitor => "monitor",
     }
 }
 
 /// The actions that a role permits. All others are denied.
 pub fn grants(role: Role) -> &'static [Action] {
-    use Action::{Administer, Connect, Deploy, Purge, Read, Recover, Replay, Secure, Work, Write};
+    use Action::{
+        Administer, Connect, Deploy, Monitor, Purge, Read, Recover, Repair, Replay, Secure, Work, Write,
+    };
     match role {
-        Role::Viewer => &[Connect, Read, Replay],
+        Role::Viewer => &[Connect, Monitor, Read, Replay],
         Role::Worker => &[Connect, Replay, Work],
-        Role::Client => &[Connect, Read, Replay, Write],
-        Role::Operator => &[Connect, Read, Replay, Write, Purge, Administer],
-        Role::RecoveryAdmin => &[Connect, Read, Recover],
+        Role::Client => &[Connect, Monitor, Read, Replay, Write],
+        Role::Operator => &[Connect, Monitor, Read, Replay, Write, Purge, Administer, Repair],
+        Role::RecoveryAdmin => &[Connect, Monitor, Read, Repair, Recover],
         Role::SecurityAdmin => &[Secure],
-        Role::Deployer => &[Connect, Read, Deploy],
+        Role::Deployer => &[Connect, Monitor, Read, Deploy],
+        Role::Monitor => &[Monitor],
     }
 }
 
@@ -184,6 +172,7 @@ fn is_within(credential: &CredentialView, resource: Resource<'_>) -> bool {
 fn denied(principal: &Principal, action: Action, resource: Resource<'_>) -> Denied {
     let on = match resource {
         Resource::Node => "this installation".to_owned(),
+        Resource::Hub("") => "any task hub".to_owned(),
         Resource::Hub(hub) | Resource::Instance(hub, _) => {
             format!("task hub {:?}", hub.chars().take(64).collect::<String>())
         }

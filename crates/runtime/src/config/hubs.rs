@@ -11,6 +11,7 @@ use super::load::Origin;
 use super::problem::Problem;
 use super::typed::Read;
 use super::value::{Kind, Value};
+use crate::auth::Principal;
 use crate::observe::codes;
 
 const KEPT: Kind = Kind::Duration { min: 3_600_000, max: u64::MAX };
@@ -30,6 +31,8 @@ pub struct Hubs {
     pub retention: Retention,
     /// `hubs.create_on_use`
     pub create_on_use: bool,
+    /// `hubs.log_reads`
+    pub log_reads: Vec<String>,
 }
 
 /// Default policy for starting an orchestration with the id of a finished instance.
@@ -56,6 +59,19 @@ impl Hubs {
             on_nondeterminism: api::OnNondeterminism::of(read.text("hubs.on_nondeterminism") == "hold"),
             retention: Retention::default(),
             create_on_use: read.flag("hubs.create_on_use"),
+            log_reads: read.texts("hubs.log_reads"),
+        }
+    }
+
+    /// Whether requests that may return payloads of this hub are logged.
+    pub fn logs_reads(&self, hub: &str) -> bool {
+        self.log_reads.iter().any(|it| it == "*" || it.eq_ignore_ascii_case(hub))
+    }
+
+    /// Logs such a request, if they are. `id` is empty for a list.
+    pub fn log_read(&self, caller: &Principal, hub: &str, (request, id): (&str, &str)) {
+        if self.logs_reads(hub) {
+            tracing::info!(target: "reads", caller = caller.name(), hub, request, id, "payloads were requested");
         }
     }
 }
@@ -98,10 +114,8 @@ impl Retention {
         retention
     }
 
-    fn add(&mut self, text: &str) -> Result<(), String> {
-        let parts = text.split_once('=').map(|(hub, time)| (hub.trim(), time.trim()));
-        let parts = parts.filter(|(hub, _)| *hub == "*" || is_hub_name(hub));
-        let (hub, time) = parts.ok_or_else(|| format!("`{text}` names no task hub"))?;
+    /// Parses hours or days, or `forever` as `None`.
+    pub fn parse_period(time: &str) -> Result<Option<Duration>, String> {
         let keep = match (!api::is_keyword(time, "forever")).then(|| Value::parse(KEPT, time)).transpose()? {
             Some(Value::Duration(keep)) => Some(keep),
             _ => None,
@@ -109,7 +123,14 @@ impl Retention {
         if ["m", "s", "ms"].contains(&time.trim_start_matches(|letter: char| !letter.is_alphabetic())) {
             return Err(format!("`{time}` is not in hours or days: `m` would be minutes, not months"));
         }
-        match self.0.insert(hub.to_owned(), keep) {
+        Ok(keep)
+    }
+
+    fn add(&mut self, text: &str) -> Result<(), String> {
+        let parts = text.split_once('=').map(|(hub, time)| (hub.trim(), time.trim()));
+        let parts = parts.filter(|(hub, _)| *hub == "*" || is_hub_name(hub));
+        let (hub, time) = parts.ok_or_else(|| format!("`{text}` names no task hub"))?;
+        match self.0.insert(hub.to_owned(), Self::parse_period(time)?) {
             Some(_) => Err(format!("`{hub}` is named twice")),
             None => Ok(()),
         }

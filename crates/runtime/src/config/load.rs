@@ -132,7 +132,6 @@ impl Loader {
             values.insert(setting.key, (value, Origin::Default));
         }
         values.extend(self.otel.defaults());
-        self.problems.extend(self.ranks.iter().flat_map(|source| alias_conflicts(source)));
         let mut subscriptions: BTreeMap<String, subscriptions::Fields> = BTreeMap::new();
         let mut providers: BTreeMap<String, subscriptions::Fields> = BTreeMap::new();
         for (key, text, origin) in self.ranks.into_iter().flatten() {
@@ -173,24 +172,6 @@ impl Loader {
     }
 }
 
-/// Finds settings to which one source gives different values under the key and under the alias.
-fn alias_conflicts(source: &[(String, Text, Origin)]) -> impl Iterator<Item = Problem> {
-    let parsed = move |name: &str| {
-        let (key, text, origin) = source.iter().rfind(|(key, ..)| key == name)?;
-        set(key, text.clone(), origin).ok().map(|(_, value)| (value, origin))
-    };
-    SETTINGS.iter().filter_map(move |setting| {
-        let (key, alias) = (setting.key, setting.alias()?);
-        let (value, origin) = parsed(key)?;
-        let (alias_value, alias_origin) = parsed(alias)?;
-        (value != alias_value).then(|| Problem {
-            code: &codes::CONFIG_CONTRADICTION,
-            place: alias_origin.to_string(),
-            detail: format!("{alias} is an alias of {key}, which {origin} sets to another value; remove one"),
-        })
-    })
-}
-
 fn set(
     key: &str,
     text: Result<String, &'static str>,
@@ -228,7 +209,7 @@ fn meant(rest: &str) -> Option<&'static Setting> {
         SECTIONS.split(' ').any(|it| it == section)
             && (key.replace('.', "_") == rest || (name == rest && name.contains('_')))
     };
-    SETTINGS.iter().find(|setting| setting.names().any(is_match))
+    SETTINGS.iter().find(|setting| is_match(setting.key))
 }
 
 fn misspelt(variable: &str, intended: &Setting) -> Problem {
@@ -239,13 +220,14 @@ fn misspelt(variable: &str, intended: &Setting) -> Problem {
     }
 }
 
-/// The setting with the smallest edit distance to `key`, if it is close enough.
+/// The setting with the smallest edit distance to `key`, if it is close enough for a typo.
 fn nearest(key: &str) -> Option<&'static str> {
+    const TYPOS_MAX: usize = 4;
     SETTINGS
         .iter()
         .map(|setting| (strsim::levenshtein(key, setting.key), setting.key))
         .min()
-        .filter(|(edits, near)| *edits <= near.len() / 3)
+        .filter(|(edits, near)| *edits <= (near.len() / 3).min(TYPOS_MAX))
         .map(|(_, near)| near)
 }
 
@@ -254,7 +236,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::settings::variable_for;
 
     fn problems(loader: Loader) -> Vec<String> {
         loader.load().expect_err("it is wrong").0.iter().map(ToString::to_string).collect()
@@ -297,46 +278,9 @@ mod tests {
     }
 
     #[test]
-    fn renamed_settings_accept_their_released_keys_and_variables() {
-        let tls = "tls.certificate = '/a.pem'\ntls.key = '/a.key'";
-        let loader = || Loader::new(Profile::Serve).file("tls.toml", tls);
-        let config = |loader: Loader| loader.load().expect("valid settings").config;
-        for (key, alias, value) in [
-            ("grpc.listen_tls", "grpc.listen_guarded", "127.0.0.1:7"),
-            ("http.listen_tls", "http.listen_guarded", "127.0.0.1:7"),
-            ("peers.failure_timeout", "peers.silence_max", "7s"),
-            ("lease.failover_timeout", "lease.silence_max", "7s"),
-            ("tls.client_ca", "tls.client_authority", "/ca.pem"),
-        ] {
-            let expected = config(loader().flag("test", key, value));
-            assert_ne!(expected, config(loader()), "{key} has no effect");
-            for name in [key, alias] {
-                assert_eq!(config(loader().file("o.toml", &format!("{name} = '{value}'"))), expected);
-                assert_eq!(config(loader().environment([(variable_for(name), value.to_owned())])), expected);
-            }
-        }
-    }
-
-    #[test]
-    fn an_alias_in_the_environment_overrides_the_key_in_the_file() {
-        let loader = Loader::new(Profile::Serve)
-            .file("o.toml", "peers.failure_timeout = '3s'")
-            .environment([("OUTLAST_PEERS__SILENCE_MAX".to_owned(), "7s".to_owned())]);
-        assert_eq!(loader.load().expect("valid settings").config.peers.silence_max, Duration::from_secs(7));
-    }
-
-    #[test]
-    fn a_key_and_its_alias_must_agree_within_one_source() {
-        let both = |value: &str| {
-            let file = format!("[peers]\nfailure_timeout = '3s'\nsilence_max = '{value}'");
-            Loader::new(Profile::Serve).file("o.toml", &file)
-        };
-        assert!(both("3000ms").load().is_ok());
-        assert_eq!(
-            problems(both("4s")),
-            ["OL-1014: o.toml:3: peers.silence_max is an alias of peers.failure_timeout, \
-              which o.toml:2 sets to another value; remove one"]
-        );
+    fn another_word_is_not_taken_for_a_typo() {
+        assert_eq!(nearest("grpc.listen_guarded"), None);
+        assert_eq!(nearest("peers.failure_time"), Some("peers.failure_timeout"));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub struct Peers {
     /// `peers.proxy`
     pub proxy: Option<String>,
     /// `peers.failure_timeout`
-    pub silence_max: Duration,
+    pub failure_timeout: Duration,
 }
 
 /// `ID=HOST:PORT`

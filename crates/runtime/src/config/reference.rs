@@ -2,7 +2,7 @@
 //!
 //! A test compares the page in the repository with this; `UPDATE_DOCS=1` lets the test rewrite it.
 
-use super::settings::{SETTINGS, Setting, variable_for};
+use super::settings::{SETTINGS, Setting};
 
 const HEAD: &str = "# Settings
 
@@ -12,9 +12,6 @@ Configure a node with a TOML file (`outlast serve --config FILE`), environment v
 Flags override variables, which override the file. `outlast config show --origin` shows the source of each value.
 An unknown setting or an invalid value prevents startup, with an error that gives the file, line and allowed range.
 Sizes (`64MiB`) and [durations](values.md) (`500ms`, `1h30m`, `7d`) need a unit. In a variable, separate list items with commas.
-
-Some settings also accept an alias, which is the only name that older releases know. Keep the alias in any configuration that an older binary reads.
-One source cannot give the two names different values. `outlast config show -o json` lists both, and marks the alias with `alias_of`.
 ";
 
 /// Renders the page as Markdown.
@@ -36,10 +33,8 @@ fn entry(setting: &Setting) -> String {
     let shown = |text: &str| if text.is_empty() { "none".to_owned() } else { format!("`{text}`") };
     let dev =
         setting.default_dev.map_or_else(String::new, |dev| format!(" ({} in `dev` and `demo`)", shown(dev)));
-    let alias =
-        setting.alias().map_or_else(String::new, |key| format!(" · alias `{key}`, `{}`", variable_for(key)));
     format!(
-        "\n### `{}`\n\n{}\n\nDefault {}{dev} · {} · `{}` · since {}{alias}\n",
+        "\n### `{}`\n\n{}\n\nDefault {}{dev} · {} · `{}` · since {}\n",
         setting.key,
         setting.doc,
         shown(setting.default),

@@ -1,8 +1,7 @@
 //! The table of settings. A new one is a row here and a field in `typed`; the environment
 //! variable, the bounds check, `outlast config show` and the reference page follow from the row.
 //!
-//! A description says what the setting does and when to change it. Rows are grouped by section. A setting
-//! that is renamed after a release keeps its old key in `ALIASES`.
+//! A description says what the setting does and when to change it. Rows are grouped by section.
 
 use super::value::Kind;
 
@@ -12,15 +11,6 @@ const GIB: u64 = 1 << 30;
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
-
-/// Renamed settings, as (current key, earlier key).
-const ALIASES: &[(&str, &str)] = &[
-    ("grpc.listen_tls", "grpc.listen_guarded"),
-    ("http.listen_tls", "http.listen_guarded"),
-    ("peers.failure_timeout", "peers.silence_max"),
-    ("lease.failover_timeout", "lease.silence_max"),
-    ("tls.client_ca", "tls.client_authority"),
-];
 
 /// Which defaults apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,17 +41,7 @@ pub struct Setting {
 impl Setting {
     /// The environment variable that sets it.
     pub fn variable(&self) -> String {
-        variable_for(self.key)
-    }
-
-    /// The key that earlier releases used, which every source still accepts.
-    pub fn alias(&self) -> Option<&'static str> {
-        ALIASES.iter().find(|(key, _)| *key == self.key).map(|(_, alias)| *alias)
-    }
-
-    /// The key, followed by the alias if there is one.
-    pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
-        std::iter::once(self.key).chain(self.alias())
+        format!("OUTLAST_{}", self.key.replace('.', "__").to_uppercase())
     }
 
     /// The default under a profile.
@@ -72,15 +52,10 @@ impl Setting {
         }
     }
 
-    /// Looks up a setting by its key or alias.
+    /// Looks up a setting by its key.
     pub fn find(key: &str) -> Option<&'static Setting> {
-        SETTINGS.iter().find(|setting| setting.names().any(|name| name == key))
+        SETTINGS.iter().find(|setting| setting.key == key)
     }
-}
-
-/// The environment variable for a key or alias.
-pub(super) fn variable_for(key: &str) -> String {
-    format!("OUTLAST_{}", key.replace('.', "__").to_uppercase())
 }
 
 const fn setting(key: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Setting {
@@ -335,7 +310,7 @@ pub const SETTINGS: &[Setting] = &[
         "hubs.partitions",
         Kind::Count { min: 1, max: 1_024 },
         "8",
-        "Number of partitions for new task hubs, fixed when a hub is created. More partitions let a hub use more cores and nodes.",
+        "Number of partitions for new task hubs. More partitions let a hub use more cores and nodes.",
     ),
     setting(
         "hubs.mode",
@@ -362,7 +337,13 @@ pub const SETTINGS: &[Setting] = &[
         "hubs.retention",
         Kind::Texts,
         "",
-        "How long task hubs retain finished instances, as `HUB=TIME`, such as `orders=30d`. Give hours or days (at least `1h`), or `forever`. `*` matches all hubs not listed. Older instances are purged permanently; a hub without a rule retains everything. Use the same value on all nodes.",
+        "How long task hubs retain finished instances, as `HUB=TIME`, such as `orders=30d`. Give hours or days (at least `1h`), or `forever`. `*` matches all hubs not listed. Older instances are purged permanently; a hub without a rule retains everything. `outlast hub retention` overrides it. Use the same value on all nodes.",
+    ),
+    setting(
+        "hubs.log_reads",
+        Kind::Texts,
+        "",
+        "Task hubs for which this node logs each request that may return payloads, with its caller; `*` matches all. Use the same value on all nodes.",
     ),
     in_dev(
         setting(
@@ -557,13 +538,19 @@ pub const SETTINGS: &[Setting] = &[
         "events.hubs",
         Kind::Texts,
         "",
-        "Task hubs that store lifecycle events for `GET /api/v1/hubs/{hub}/events` without a subscription; `*` matches all. Hubs with a subscription (`[events.NAME]`) always store them.",
+        "Task hubs that store lifecycle events for `GET /api/v1/hubs/{hub}/events` without a subscription; `*` matches all. Hubs with a subscription always store them.",
     ),
     setting(
         "events.retired",
         Kind::Texts,
         "",
         "Subscriptions to delete, along with their backlog and dead letters. Merely removing a subscription's section retains both, because another node may still have it configured.",
+    ),
+    setting(
+        "events.secrets_dir",
+        Kind::Path,
+        "/etc/outlast/webhooks",
+        "The directory of the files that `outlast events subscribe` names. They are reread without a restart. A cluster-wide operator can send any of them to a receiver, so keep nothing else there.",
     ),
     setting(
         "events.keep",
@@ -708,7 +695,7 @@ pub const SETTINGS: &[Setting] = &[
         "faults.retention_speedup",
         Kind::Count { min: 1, max: 86_400 },
         "1",
-        "For endurance tests only: divides `hubs.retention` and the retention of backups, so that instances and restore points are permanently deleted that much sooner. With 1440, a day lasts a minute. Needs `faults.enabled`.",
+        "For endurance tests only: divides the retention of instances and of backups, so that instances and restore points are permanently deleted that much sooner. With 1440, a day lasts a minute. Needs `faults.enabled`.",
     ),
     setting(
         "drills.interval",
@@ -809,8 +796,8 @@ mod tests {
 
     #[test]
     fn keys_are_unique_and_grouped_by_section() {
-        let keys: BTreeSet<_> = SETTINGS.iter().flat_map(Setting::names).collect();
-        assert_eq!(keys.len(), SETTINGS.len() + ALIASES.len());
+        let keys: BTreeSet<_> = SETTINGS.iter().map(|setting| setting.key).collect();
+        assert_eq!(keys.len(), SETTINGS.len());
         let mut sections: Vec<&str> =
             SETTINGS.iter().filter_map(|setting| setting.key.split('.').next()).collect();
         sections.dedup();

@@ -1,21 +1,26 @@
 //! Webhook subscriptions: `[events.NAME]` sections and variables such as `OUTLAST_EVENTS__NAME__SECRET`.
 //!
-//! The settings of `[events]` itself are declared in `settings`.
+//! A hub's own subscriptions are parsed here too, by the same rules. The settings of `[events]` itself are declared in `settings`.
 
 use std::collections::BTreeMap;
 
+use engine::catalog::{SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX, Webhook, is_subscription_name};
 use engine::partition::feed::Lifecycle;
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use http::{HeaderMap, HeaderName, Uri};
+use prost::Message as _;
 
 use super::load::Origin;
 use super::problem::Problem;
 use crate::observe::codes;
 use crate::webhook::cluster::ClusterEvent;
 use crate::webhook::envelope::{self, Format};
-use crate::webhook::signature::Secret;
+use crate::webhook::secrets::{HEADER_VALUE_RULE, SecretSource, Secrets, parse_header_value};
+use crate::webhook::signature::{SECRET_RULE, Secret};
 
-/// Bounded because each subscription runs a sender for every partition of its hub.
-const SUBSCRIPTIONS_MAX: usize = 16;
+const NAME_RULE: &str = "named with 1 to 64 letters, digits, `-` or `_`";
+const HEADER_NAME_RULE: &str = "is not a header name, or is one that Outlast sets itself";
+/// Parts of the names of query parameters that hold a credential.
+const CREDENTIAL_WORDS: [&str; 6] = ["code", "key", "password", "secret", "sig", "token"];
 
 /// One receiver of a hub's lifecycle events.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,10 +31,8 @@ pub struct Subscription {
     pub hub: String,
     /// Where events are posted.
     pub url: Uri,
-    /// Key for webhook signatures.
-    pub secret: Option<Secret>,
-    /// Added to each request. The values are marked sensitive, which keeps them out of `Debug`.
-    pub headers: HeaderMap,
+    /// The signing key and further headers.
+    pub secrets: SecretSource,
     /// Event types to deliver. Empty means all.
     pub wanted: Vec<Lifecycle>,
     /// Node and quorum events to deliver. They must be requested by name.
@@ -42,8 +45,47 @@ pub struct Subscription {
 
 impl Subscription {
     /// False if it asks only for node and quorum events, which need no feed.
-    pub(super) fn reads_feed(&self) -> bool {
+    pub fn reads_feed(&self) -> bool {
         self.cluster.is_empty() || !self.wanted.is_empty()
+    }
+
+    /// Parses a subscription that is set on a hub. Errors quote no value, since one may be a misplaced secret.
+    pub fn of_hub(hub: &str, name: &str, webhook: &Webhook) -> Result<Self, String> {
+        if !is_subscription_name(name) {
+            return Err(format!("a subscription is {NAME_RULE}"));
+        }
+        if webhook.encoded_len() > SUBSCRIPTION_BYTES_MAX {
+            return Err(format!("its fields exceed {SUBSCRIPTION_BYTES_MAX} bytes"));
+        }
+        let url = parse_public_url(&webhook.url).map_err(|why| format!("url: {why}"))?;
+        let headers =
+            webhook.header_files.iter().map(|(name, file)| Some((parse_header_name(name)?, file.clone())));
+        let headers: Vec<_> = headers
+            .collect::<Option<_>>()
+            .ok_or_else(|| format!("header_files: a name {HEADER_NAME_RULE}"))?;
+        let key = Some(webhook.secret_file.clone()).filter(|file| !file.is_empty());
+        if key.is_none() && headers.is_empty() {
+            return Err("secret_file is required, unless a header authenticates the requests".to_owned());
+        }
+        if !key.iter().chain(webhook.header_files.values()).all(|file| is_secret_file_name(file)) {
+            return Err(
+                "secret_file and header_files take the name of a file within events.secrets_dir, not a \
+                        path or the secret itself"
+                    .to_owned(),
+            );
+        }
+        let is_topic = is_event_grid_topic(&url, headers.iter().map(|(name, _)| name));
+        let types = webhook.types.join(",");
+        Ok(Self {
+            name: name.to_owned(),
+            hub: hub.to_owned(),
+            url,
+            secrets: SecretSource::Files { key, headers },
+            wanted: parse_types(&types).map_err(|why| format!("types: {why}"))?,
+            cluster: parse_cluster_types(&types),
+            format: parse_format(&webhook.format, is_topic).map_err(|why| format!("format: {why}"))?,
+            batch: parse_batch(&webhook.batch.to_string()).map_err(|why| format!("batch: {why}"))?,
+        })
     }
 }
 
@@ -68,13 +110,8 @@ pub(super) fn build(sources: BTreeMap<String, Fields>, problems: &mut Vec<Proble
             let detail = format!("events.{name}.{field}: {detail}");
             problems.push(Problem { code: &codes::CONFIG_VALUE, place: at, detail });
         };
-        if count >= SUBSCRIPTIONS_MAX || !is_name(&name) {
-            wrong(
-                "hub",
-                format!(
-                    "at most {SUBSCRIPTIONS_MAX} subscriptions, named with 1 to 64 letters, digits, `-` or `_`"
-                ),
-            );
+        if count >= SUBSCRIPTIONS_MAX || !is_subscription_name(&name) {
+            wrong("hub", format!("at most {SUBSCRIPTIONS_MAX} subscriptions, {NAME_RULE}"));
             continue;
         }
         subscriptions.extend(one(&name, &fields, &mut wrong));
@@ -82,9 +119,9 @@ pub(super) fn build(sources: BTreeMap<String, Fields>, problems: &mut Vec<Proble
     subscriptions
 }
 
-fn is_name(name: &str) -> bool {
-    (1..=64).contains(&name.len())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+fn is_secret_file_name(file: &str) -> bool {
+    let is_part = |part: &str| is_subscription_name(&part.replace('.', "-")) && !part.starts_with('.');
+    file.split('/').all(is_part) && !file.starts_with("whsec_")
 }
 
 fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Option<Subscription> {
@@ -110,10 +147,10 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         }
     };
     let url = url.as_deref().map_or(Err("the webhook URL is required"), parse_url);
-    let is_topic = url.as_ref().is_ok_and(|url| is_event_grid_topic(url, &headers));
-    let unsigned = if is_topic || !headers.is_empty() { Ok(None) } else { Err(SECRET) };
+    let is_topic = url.as_ref().is_ok_and(|url| is_event_grid_topic(url, headers.keys()));
+    let unsigned = if is_topic || !headers.is_empty() { Ok(None) } else { Err(SECRET_RULE) };
     let secret =
-        secret.as_deref().map_or(unsigned, |text| Secret::parse(text.trim()).map(Some).ok_or(SECRET));
+        secret.as_deref().map_or(unsigned, |text| Secret::parse(text.trim()).map(Some).ok_or(SECRET_RULE));
     let wanted = types.as_deref().map_or(Ok(Vec::new()), parse_types);
     let format = format.as_deref().map_or(Ok(Format::CloudEvents), |text| parse_format(text, is_topic));
     let batch = batch.as_deref().map_or(Ok(1), parse_batch);
@@ -128,22 +165,15 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         name: name.to_owned(),
         hub,
         url: url.ok()?,
-        secret: secret.ok()?,
-        headers,
+        secrets: SecretSource::Settings(Secrets { key: secret.ok()?, headers }),
         wanted: wanted.ok()?,
-        cluster: types
-            .unwrap_or_default()
-            .split(',')
-            .map(str::trim)
-            .filter_map(ClusterEvent::parse)
-            .collect(),
+        cluster: parse_cluster_types(&types.unwrap_or_default()),
         format: format.ok()?,
         batch: batch.ok()?,
     })
 }
 
-/// Reads the `headers.NAME` fields. Errors never quote a value.
-fn parse_headers(fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> HeaderMap {
+fn parse_header_name(name: &str) -> Option<HeaderName> {
     const RESERVED: [&str; 8] = [
         "connection",
         "content-length",
@@ -154,35 +184,46 @@ fn parse_headers(fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Heade
         "webhook-signature",
         "webhook-timestamp",
     ];
+    name.parse::<HeaderName>().ok().filter(|name| !RESERVED.contains(&name.as_str()))
+}
+
+/// Reads the `headers.NAME` fields. Errors never quote a value.
+fn parse_headers(fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (field, (text, origin)) in fields {
         let Some(name) = field.strip_prefix("headers.") else { continue };
         // A variable's name cannot contain `-`. Its field sorts after the file's, and so overrides it.
         let name =
             if matches!(origin, Origin::Variable(_)) { name.replace('_', "-") } else { name.to_owned() };
-        let name = name.parse::<HeaderName>().ok().filter(|name| !RESERVED.contains(&name.as_str()));
-        let value = text.as_ref().ok().and_then(|text| HeaderValue::from_str(text.trim()).ok());
-        match (name, value.filter(|value| !value.is_empty())) {
-            (Some(name), Some(mut value)) => {
-                value.set_sensitive(true);
-                headers.insert(name, value);
-            }
-            (None, _) => wrong(field, "is not a header name, or is one that Outlast sets itself".to_owned()),
-            (_, None) => wrong(field, "must be one line of text, and not empty".to_owned()),
+        match (parse_header_name(&name), text.as_deref().ok().and_then(parse_header_value)) {
+            (Some(name), Some(value)) => drop(headers.insert(name, value)),
+            (None, _) => wrong(field, HEADER_NAME_RULE.to_owned()),
+            (_, None) => wrong(field, HEADER_VALUE_RULE.to_owned()),
         }
     }
     headers
 }
 
 /// Tells a topic from an event handler by its host name or its kind of key.
-fn is_event_grid_topic(url: &Uri, headers: &HeaderMap) -> bool {
+fn is_event_grid_topic<'a>(url: &Uri, mut headers: impl Iterator<Item = &'a HeaderName>) -> bool {
     url.host().is_some_and(|host| host.to_ascii_lowercase().contains(".eventgrid.azure."))
         || url.query().is_some_and(|query| query.contains("aeg-sas-key="))
-        || headers.keys().any(|name| name.as_str().starts_with("aeg-sas-"))
+        || headers.any(|name| name.as_str().starts_with("aeg-sas-"))
 }
 
-const SECRET: &str =
-    "must be `whsec_` and 24 to 64 bytes in base 64; make one with `openssl rand -base64 32`";
+/// Parses a receiver URL that viewers can read and backups hold.
+fn parse_public_url(text: &str) -> Result<Uri, &'static str> {
+    let url = parse_url(text)?;
+    let query = url.query().unwrap_or_default().to_ascii_lowercase();
+    let mut names = query.split('&').filter_map(|pair| pair.split('=').next());
+    if names.any(|name| CREDENTIAL_WORDS.iter().any(|word| name.contains(word))) {
+        return Err(
+            "its query seems to hold a credential, which viewers and backups would get; send that in a \
+                    header, or subscribe in the node settings",
+        );
+    }
+    Ok(url)
+}
 
 /// Parses a receiver URL. Plain HTTP is allowed only on loopback, because it can be read and forged in
 /// transit.
@@ -208,6 +249,10 @@ pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
     } else {
         Err("plain http is allowed only for localhost or a loopback address; use https")
     }
+}
+
+fn parse_cluster_types(text: &str) -> Vec<ClusterEvent> {
+    text.split(',').map(str::trim).filter_map(ClusterEvent::parse).collect()
 }
 
 fn parse_types(text: &str) -> Result<Vec<Lifecycle>, &'static str> {
@@ -321,7 +366,7 @@ mod tests {
         let loaded = load("AEG_SAS_KEY", "hunter2").unwrap();
         let grid = &loaded.config.events.subscriptions[0];
         assert_eq!(grid.format, Format::EventGridTopic);
-        assert_eq!(grid.headers["aeg-sas-key"], "hunter2");
+        assert_eq!(grid.secrets.load(None).unwrap().headers["aeg-sas-key"], "hunter2");
         assert!(!format!("{loaded:?}").contains("hunter2"));
         for (name, value) in [("HOST", "hunter2"), ("KEY", "hunter2\nmore")] {
             assert!(!load(name, value).unwrap_err().to_string().contains("hunter2"));

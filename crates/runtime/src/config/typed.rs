@@ -28,6 +28,8 @@ const CLOCKS_DIFFER: u32 = 1_000;
 /// A node's configuration. The table in `settings` documents each field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
+    /// The configuration file, for commands that the node suggests.
+    pub file: Option<PathBuf>,
     /// `[node]`
     pub node: Node,
     /// `[location]`
@@ -101,7 +103,7 @@ pub struct Tls {
     /// `tls.key`
     pub key: PathBuf,
     /// `tls.client_ca`
-    pub client_authority: Option<PathBuf>,
+    pub client_ca: Option<PathBuf>,
 }
 
 /// `[node]`
@@ -162,7 +164,7 @@ pub struct Http {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
     /// `lease.failover_timeout`
-    pub silence_max: Duration,
+    pub failover_timeout: Duration,
 }
 
 /// `[serving]`: node lease timing.
@@ -211,6 +213,8 @@ pub struct Events {
     pub timeout: Duration,
     /// `events.retry_for`
     pub retry_for: Duration,
+    /// `events.secrets_dir`
+    pub secrets_dir: Option<PathBuf>,
     /// `[events.NAME]`
     pub subscriptions: Vec<Subscription>,
     /// The `[events.NAME]` tables that ask for node or quorum events.
@@ -285,6 +289,7 @@ impl Config {
     pub(super) fn from_values(values: &Values) -> Self {
         let read = Read(values);
         Self {
+            file: None,
             node: read_node(&read),
             location: Location {
                 fault_domain: read.place("location.fault_domain"),
@@ -311,10 +316,10 @@ impl Config {
                 advertise: Some(read.text("peers.advertise")).filter(|address| address != "auto"),
                 moved: read.texts("peers.moved"),
                 proxy: Some(read.place("peers.proxy")).filter(|proxy| !proxy.is_empty()),
-                silence_max: read.time("peers.failure_timeout"),
+                failure_timeout: read.time("peers.failure_timeout"),
             },
             bootstrap: super::Bootstrap::read(&read),
-            lease: Lease { silence_max: read.time("lease.failover_timeout") },
+            lease: Lease { failover_timeout: read.time("lease.failover_timeout") },
             serving: read_serving(&read),
             placement: read_placement(&read),
             hubs: Hubs::read(&read),
@@ -340,7 +345,7 @@ impl Config {
             tls: read.file("tls.certificate").map(|certificate| Tls {
                 certificate,
                 key: read.file("tls.key").unwrap_or_default(),
-                client_authority: read.file("tls.client_ca"),
+                client_ca: read.file("tls.client_ca"),
             }),
             loopback: match read.flag("security.trust_loopback") {
                 true => Loopback::Trusted,
@@ -458,6 +463,7 @@ fn read_events(read: &Read<'_>) -> Events {
         posts_max: usize::try_from(read.count("events.posts_max")).unwrap_or(usize::MAX),
         timeout: read.time("events.timeout"),
         retry_for: read.time("events.retry_for"),
+        secrets_dir: read.file("events.secrets_dir"),
         subscriptions: Vec::new(),
         cluster_subscriptions: Vec::new(),
     }

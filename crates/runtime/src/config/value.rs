@@ -7,7 +7,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::values::{duration, size};
+use api::duration;
+
+use crate::values::{show_unit, size};
 
 /// The kind of a setting, with its bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,9 +49,6 @@ pub enum Kind {
     },
 }
 
-const BYTE_UNITS: [(&str, u64); 5] =
-    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
-const DECIMAL_UNITS: [(&str, u64); 3] = [("GB", 1_000_000_000), ("MB", 1_000_000), ("B", 1)];
 const TIME_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("ms", 1), ("m", 60_000), ("s", 1_000)];
 
@@ -64,7 +63,7 @@ impl fmt::Display for Kind {
             Self::Flag => f.write_str("true or false"),
             Self::Choice(words) => write!(f, "one of {}", words.join(", ")),
             Self::Count { min, max } => write!(f, "{min} to {max}"),
-            Self::Bytes { min, max } => write!(f, "{} to {}", show_bytes(*min), show_bytes(*max)),
+            Self::Bytes { min, max } => write!(f, "{} to {}", size::show(*min), size::show(*max)),
             Self::Duration { min, max } => write!(f, "{} to {}", show_millis(*min), show_millis(*max)),
         }
     }
@@ -135,7 +134,7 @@ impl fmt::Display for Value {
             }
             Self::Flag(flag) => write!(f, "{flag}"),
             Self::Count(count) => write!(f, "{count}"),
-            Self::Bytes(bytes) => f.write_str(&show_bytes(*bytes)),
+            Self::Bytes(bytes) => f.write_str(&size::show(*bytes)),
             Self::Duration(duration) => {
                 f.write_str(&show_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
             }
@@ -163,23 +162,10 @@ fn within(number: u64, min: u64, max: u64, text: &str) -> Result<u64, String> {
     Ok(number)
 }
 
-fn show_bytes(bytes: u64) -> String {
-    std::cmp::min_by_key(show_unit(bytes, &BYTE_UNITS), show_unit(bytes, &DECIMAL_UNITS), String::len)
-}
-
 fn show_millis(millis: u64) -> String {
     let mut by_size = TIME_UNITS;
     by_size.sort_by_key(|(_, factor)| std::cmp::Reverse(*factor));
     show_unit(millis, &by_size)
-}
-
-/// Formats the number in the largest unit that represents it exactly.
-fn show_unit(number: u64, units: &[(&str, u64)]) -> String {
-    let exact = units.iter().find(|(_, factor)| number > 0 && number.is_multiple_of(*factor));
-    match exact {
-        Some((unit, factor)) => format!("{}{unit}", number / factor),
-        None => "0".to_owned(),
-    }
 }
 
 #[cfg(test)]

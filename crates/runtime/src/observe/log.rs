@@ -1,7 +1,7 @@
 //! Writes logs to standard error, as human-readable text or JSON lines.
 //!
 //! Each warning and error carries a `code`. Control characters are escaped, because lines include
-//! caller-supplied text. Each line includes the fields of its enclosing spans (hub, partition, instance).
+//! caller-supplied text. A line has the fields of its event, and none of a span.
 //!
 //! Log a fault where it is handled. A rejected request is a normal response and is not logged as an error.
 
@@ -12,16 +12,14 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
-use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
-use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Layer, Registry};
 
 use super::log_filter::filter;
 use super::log_settings::{Color, Format, Log};
-use crate::observe::floods::Floods;
+use crate::observe::log_rate_limit::LogRateLimiter;
 use crate::observe::relay::Relay;
 use crate::observe::rfc3339;
 
@@ -59,7 +57,7 @@ pub enum Error {
 pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Error> {
     let filter = filter(&config.level).ok_or_else(|| Error::Level(config.level.clone()))?;
     let lines = Lines {
-        floods: Mutex::default(),
+        rate_limiter: Mutex::default(),
         style: style(config, output),
         clock,
         output: Arc::new(Relay::to(std::io::stderr())?),
@@ -98,46 +96,18 @@ struct Lines<W> {
     style: Style,
     clock: WallClock,
     output: W,
-    floods: Mutex<Floods>,
+    rate_limiter: Mutex<LogRateLimiter>,
 }
 
-/// Fields of a span, kept with it.
-struct SpanFields(Fields);
-
-impl<S, W> Layer<S> for Lines<W>
-where
-    S: Subscriber + for<'a> LookupSpan<'a>,
-    W: for<'a> MakeWriter<'a> + 'static,
-{
-    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
+impl<S: Subscriber, W: for<'a> MakeWriter<'a> + 'static> Layer<S> for Lines<W> {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = Fields::default();
-        attributes.record(&mut fields);
-        if let Some(span) = context.span(id) {
-            span.extensions_mut().insert(SpanFields(fields));
-        }
-    }
-
-    fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
-        if let Some(span) = context.span(id)
-            && let Some(fields) = span.extensions_mut().get_mut::<SpanFields>()
-        {
-            values.record(&mut fields.0);
-        }
-    }
-
-    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
-        let mut fields = Fields::default();
-        for span in context.event_scope(event).into_iter().flatten() {
-            if let Some(outer) = span.extensions().get::<SpanFields>() {
-                fields.fill(&outer.0);
-            }
-        }
         event.record(&mut fields);
         if let (Level::WARN | Level::INFO, Some(Value::String(code))) =
             (*event.metadata().level(), fields.0.get("code"))
         {
             let admitted =
-                self.floods.lock().unwrap_or_else(PoisonError::into_inner).admit(code, (self.clock)());
+                self.rate_limiter.lock().unwrap_or_else(PoisonError::into_inner).admit(code, (self.clock)());
             let Some(left_out) = admitted else { return };
             fields.0.extend((left_out > 0).then(|| ("left_out".to_owned(), left_out.into())));
         }
@@ -224,20 +194,13 @@ fn push_safely(line: &mut String, text: &str) {
 /// Longer fields are truncated, so that caller-supplied text cannot fill the log disk.
 const FIELD_CHARS_MAX: usize = 4_096;
 
-/// An event's or span's fields, ordered by name.
-#[derive(Debug, Clone, Default)]
+/// An event's fields, ordered by name.
+#[derive(Debug, Default)]
 struct Fields(std::collections::BTreeMap<String, Value>);
 
 impl Fields {
     fn take(&mut self, name: &str) -> Value {
         self.0.remove(name).unwrap_or(Value::Null)
-    }
-
-    /// Adds an outer span's fields where an inner one has not set them.
-    fn fill(&mut self, outer: &Self) {
-        for (name, value) in &outer.0 {
-            self.0.entry(name.clone()).or_insert_with(|| value.clone());
-        }
     }
 
     fn put(&mut self, field: &Field, value: impl Into<Value>) {
@@ -311,17 +274,16 @@ mod tests {
         let output = Captured::default();
         let writer = output.clone();
         let clock: WallClock = Box::new(|| Duration::from_millis(1_700_000_000_123));
-        let lines = Lines { floods: Mutex::default(), style, clock, output: move || writer.clone() };
+        let lines = Lines { rate_limiter: Mutex::default(), style, clock, output: move || writer.clone() };
         tracing::subscriber::with_default(Registry::default().with(lines), log);
         let bytes = output.0.lock().expect("no writer panics").clone();
         String::from_utf8(bytes).expect("lines are text")
     }
 
     #[test]
-    fn json_line_has_time_level_code_and_span_fields() {
+    fn json_line_has_time_level_code_and_fields() {
         let line = captured(Style::Json, || {
-            let _outer = tracing::info_span!("hub", hub = "orders", partition = 3_u64).entered();
-            tracing::warn!(code = codes::PORT_SKIPPED.id, partition = 4_u64, "port taken");
+            tracing::warn!(code = codes::PORT_SKIPPED.id, hub = "orders", partition = 4_u64, "port taken");
         });
         let found: Value = serde_json::from_str(&line).expect("a line is one JSON object");
         assert_eq!(found["ts"], "2023-11-14T22:13:20.123Z");

@@ -3,12 +3,12 @@
 //! `http_api` serves the metrics. The node sends no telemetry unless configured to.
 
 pub mod codes;
-mod floods;
 pub mod log;
 mod log_filter;
+mod log_rate_limit;
 pub(crate) mod log_settings;
 pub mod metrics;
-pub mod pulse;
 mod relay;
 pub mod rfc3339;
 pub mod traces;
+pub mod watchdog;

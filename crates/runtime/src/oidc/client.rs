@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::request::Builder;
-use http::{Request, header};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http::header;
+use reqwest::RequestBuilder;
 use serde_json::Value;
 
 use crate::config::parse_receiver;
+use crate::http_client;
 use crate::observe::log::with_causes;
 use crate::retry::Throttle;
-use crate::webhook::post::{self, Connections};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -19,15 +17,16 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Client {
     issuer: String,
-    connections: Connections,
+    http: reqwest::Client,
     throttle: Throttle,
 }
 
 impl Client {
     pub(super) fn new(issuer: &str) -> Self {
+        let tls = http_client::tls(http_client::authorities(issuer.starts_with("https://")));
         Self {
             issuer: issuer.to_owned(),
-            connections: post::connect(issuer.starts_with("https://"), 0),
+            http: http_client::with_options(tls, |builder| builder.pool_max_idle_per_host(0)),
             throttle: Throttle::default(),
         }
     }
@@ -39,7 +38,7 @@ impl Client {
 
     pub(super) async fn discover(&self) -> Result<Value, String> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
-        let document = self.send(Request::get(url), String::new()).await?;
+        let document = self.get(&url).await?;
         if document["issuer"] != self.issuer.as_str() {
             return Err(format!(
                 "oidc.issuer must equal the provider's issuer, {:.200}",
@@ -56,26 +55,39 @@ impl Client {
     }
 
     /// Returns the JSON body of a successful response.
-    pub(super) async fn send(&self, request: Builder, body: String) -> Result<Value, String> {
-        let request = request
-            .header(header::ACCEPT, "application/json, application/jwk-set+json")
-            .header(header::USER_AGENT, format!("outlast/{}", outlast_proto::VERSION))
-            .body(Full::new(Bytes::from(body)))
-            .map_err(|error| error.to_string())?;
-        let url = request.uri().to_string();
+    pub(super) async fn get(&self, url: &str) -> Result<Value, String> {
+        self.send(url, self.http.get(url)).await
+    }
+
+    /// Posts an encoded form, and returns the JSON body of a successful response.
+    pub(super) async fn post(
+        &self,
+        url: &str,
+        form: String,
+        authorization: Option<String>,
+    ) -> Result<Value, String> {
+        let mut request =
+            self.http.post(url).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        self.send(url, request.body(form)).await
+    }
+
+    async fn send(&self, url: &str, request: RequestBuilder) -> Result<Value, String> {
+        let request = request.header(header::ACCEPT, "application/json, application/jwk-set+json");
         let result = tokio::time::timeout(TIMEOUT, self.exchange(request)).await;
         result
             .unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}")))
             .map_err(|why| format!("{url}: {why}"))
     }
 
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Value, String> {
+    async fn exchange(&self, request: RequestBuilder) -> Result<Value, String> {
         self.throttle.wait(TIMEOUT / 2).await?;
-        let response = self.connections.request(request).await.map_err(|error| with_causes(&error))?;
-        let (head, body) = response.into_parts();
+        let (head, body) = http_client::send(request).await.map_err(|error| with_causes(&error))?;
         self.throttle.record(&head);
         let status = head.status;
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        let body = http_client::read(body, BODY_BYTES_MAX).await;
         match serde_json::from_slice::<Value>(&body.map_err(|error| error.to_string())?.to_bytes()) {
             Ok(json) if status.is_success() => Ok(json),
             Ok(json) => Err(format!(

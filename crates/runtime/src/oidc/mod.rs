@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use engine::catalog::CredentialView;
 use engine::time::Timestamp;
-use http::Request;
 use platform::Disk;
 use tokio::sync::{Notify, watch};
 
@@ -187,7 +186,7 @@ impl Provider {
     async fn fetch_keys(&self) -> Result<(KeySet, bool), String> {
         let document = self.client.discover().await?;
         let url = self.client.endpoint_in(&document, "jwks_uri")?;
-        let jwks = self.client.send(Request::get(url.as_str()), String::new()).await?;
+        let jwks = self.client.get(url.as_str()).await?;
         let keys = KeySet::parse(&jwks).ok_or_else(|| format!("{url}: not a JSON Web Key Set"))?;
         Ok((keys, claims::has_pairwise_names(&document, &self.config)))
     }

@@ -3,7 +3,6 @@
 //! The browser keeps the PKCE verifier in a cookie, so any node can finish a sign-in. The nonce is derived from it.
 
 use base64_simd::{STANDARD, URL_SAFE_NO_PAD};
-use http::{Request, header};
 use sha2::{Digest as _, Sha256};
 use url::{Url, form_urlencoded};
 
@@ -47,8 +46,7 @@ impl Provider {
     /// Exchanges a code for an ID token, which the API accepts as a bearer token.
     pub async fn redeem(&self, code: &str, verifier: &str) -> Result<String, String> {
         let client_id = self.client_id()?;
-        let mut request = Request::post(self.client.endpoint("token_endpoint").await?)
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let (url, mut authorization) = (self.client.endpoint("token_endpoint").await?, None);
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
@@ -59,13 +57,12 @@ impl Provider {
             let secret = text::read(&*self.disk, path, SECRET_BYTES_MAX).and_then(text::Decoded::exact);
             let secret = secret.map_err(|error| format!("oidc.explorer_secret_file: {error}"))?;
             let pair = format!("{}:{}", api::percent_encode(client_id), api::percent_encode(secret.trim()));
-            request =
-                request.header(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode_to_string(pair)));
+            authorization = Some(format!("Basic {}", STANDARD.encode_to_string(pair)));
         } else {
             form.push(("client_id", client_id));
         }
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-        let response = self.client.send(request, body).await?;
+        let response = self.client.post(&url, body, authorization).await?;
         let token = response["id_token"].as_str().ok_or("the provider returned no ID token")?;
         let verify = || self.state().keys.verify(token, &self.config);
         if verify() == Err(super::TokenError::Signature) {

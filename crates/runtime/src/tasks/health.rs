@@ -20,14 +20,14 @@ const ENTRY_BYTES_MAX: usize = 300;
 
 /// Consecutive panics or failures of one task, timed by the monotonic clock.
 #[derive(Debug)]
-struct Streak {
+struct FailureStreak {
     count: u32,
     first: Duration,
     last: Duration,
     message: String,
 }
 
-impl Streak {
+impl FailureStreak {
     fn extend(before: Option<Self>, now: Duration, message: String) -> Self {
         let (count, first) = before.map_or((1, now), |it| (it.count.saturating_add(1), it.first));
         Self { count, first, last: now, message }
@@ -42,7 +42,7 @@ impl Streak {
 pub(super) struct Registry {
     clock: Arc<dyn Clock>,
     /// By task name, because a panic stays visible after its task has ended.
-    panics: Mutex<BTreeMap<String, Streak>>,
+    panics: Mutex<BTreeMap<String, FailureStreak>>,
     /// The tasks whose failures have become lasting.
     failing: Mutex<BTreeMap<String, Weak<TaskState>>>,
 }
@@ -60,7 +60,7 @@ impl Registry {
         }))
     }
 
-    fn recent_panics(&self) -> MutexGuard<'_, BTreeMap<String, Streak>> {
+    fn recent_panics(&self) -> MutexGuard<'_, BTreeMap<String, FailureStreak>> {
         let (mut panics, now) = (lock(&self.panics), self.clock.monotonic());
         panics.retain(|_, streak| now < streak.last + PANIC_SHOWN_FOR);
         panics
@@ -70,7 +70,8 @@ impl Registry {
     pub(super) fn record_panic(&self, name: &str) -> u32 {
         let mut panics = self.recent_panics();
         // The panic's own message may quote a payload.
-        let streak = Streak::extend(panics.remove(name), self.clock.monotonic(), "see the log".to_owned());
+        let streak =
+            FailureStreak::extend(panics.remove(name), self.clock.monotonic(), "see the log".to_owned());
         panics.entry(name.to_owned()).or_insert(streak).count
     }
 
@@ -92,7 +93,7 @@ impl Registry {
     }
 }
 
-fn describe(name: &str, verb: &str, streak: &Streak) -> String {
+fn describe(name: &str, verb: &str, streak: &FailureStreak) -> String {
     let times = if streak.count == 1 { String::new() } else { format!(" {} times", streak.count) };
     let text = format!("task {name:?} {verb}{times}: {}", streak.message);
     let kept = text.char_indices().take_while(|(at, _)| *at < ENTRY_BYTES_MAX);
@@ -116,7 +117,7 @@ pub struct Task(Arc<TaskState>);
 struct TaskState {
     name: String,
     registry: Arc<Registry>,
-    failures: Mutex<Option<Streak>>,
+    failures: Mutex<Option<FailureStreak>>,
 }
 
 impl Task {
@@ -124,8 +125,8 @@ impl Task {
     pub fn failed(&self, why: &dyn Display) -> u32 {
         let TaskState { name, registry, failures } = &*self.0;
         let mut failures = lock(failures);
-        let was_lasting = failures.as_ref().is_some_and(Streak::is_lasting);
-        let streak = Streak::extend(failures.take(), registry.clock.monotonic(), why.to_string());
+        let was_lasting = failures.as_ref().is_some_and(FailureStreak::is_lasting);
+        let streak = FailureStreak::extend(failures.take(), registry.clock.monotonic(), why.to_string());
         let (count, is_lasting) = (streak.count, streak.is_lasting());
         *failures = Some(streak);
         drop(failures);

@@ -9,7 +9,7 @@ use engine::id::NodeId;
 use tokio::sync::{mpsc, watch};
 
 use crate::transport::frame::{Frame, Kind};
-use crate::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
+use crate::transport::links::{FrameHandler, Lane, Links, Peer, Transport};
 
 /// Maximum frames in flight to one node.
 const CAPACITY: usize = 10_000;
@@ -191,7 +191,7 @@ struct Plug {
     cable: Cable,
 }
 
-impl Carrier for Plug {
+impl Transport for Plug {
     fn refuse(&self, peers: BTreeSet<Peer>) {
         let peers = peers.into_iter().map(|peer| (self.node, peer));
         self.cable.lock().refused.send_modify(|refused| refused.extend(peers));

@@ -22,9 +22,9 @@ pub struct Frame {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110, 130, 131, 132, 160"
     )]
     pub kind: Option<Kind>,
-    /// The cluster version as known to the sender; 0 from a cluster version 3 node.
+    /// The cluster version as known to the sender.
     #[prost(uint32, tag = "100")]
-    pub agreed: u32,
+    pub cluster_version: u32,
 }
 
 /// A frame's payload.
@@ -54,13 +54,13 @@ pub enum Kind {
     /// A worker abandoned an item or sent an invalid response.
     #[prost(message, tag = "8")]
     Abandoned(AbandonedItem),
-    /// Reports usage of a hub's limits to its coordinator. From cluster version 5 on.
+    /// Reports usage of a hub's limits to its coordinator.
     #[prost(message, tag = "130")]
     QuotaRequest(Quotas),
     /// The coordinator's reply.
     #[prost(message, tag = "131")]
     QuotaGrant(Quotas),
-    /// A worker has completed an activity ahead of one of the receiver's. From cluster version 5 on.
+    /// A worker has completed an activity ahead of one of the receiver's.
     #[prost(message, tag = "132")]
     QueueAdvanced(QueueAdvanced),
     /// The reply to a new leader's announcement. Nodes before cluster version 6 neither send nor read it.
@@ -105,7 +105,7 @@ pub enum Kind {
     /// The seed node has persisted it, and no longer lets nodes serve under an older lineage.
     #[prost(message, tag = "21")]
     Began(NewLineage),
-    /// A request to the receiving node itself, answered with [`CallReply`]. Nodes before cluster version 5 ignore it.
+    /// A request to the receiving node itself, answered with [`CallReply`].
     #[prost(message, tag = "110")]
     NodeCall(NodeCall),
 }
@@ -228,7 +228,7 @@ pub struct Worker {
     /// It caches orchestrations between their turns.
     #[prost(bool, tag = "10")]
     pub keeps_code: bool,
-    /// It does so for short histories too. A cluster version 4 node ignores this.
+    /// It does so for short histories too.
     #[prost(bool, tag = "245")]
     pub keeps_short: bool,
     /// The receiver's limit on items across all kinds; 0 for none.
@@ -237,7 +237,7 @@ pub struct Worker {
     /// The sender has a backlog for it, so the receiver should pause. Older nodes ignore this.
     #[prost(bool, tag = "12")]
     pub is_behind: bool,
-    /// The largest work item that it accepts, if known. A cluster version 4 node applies its own limit.
+    /// The largest work item that it accepts, if known.
     #[prost(uint32, optional, tag = "130")]
     pub item_bytes_max: Option<u32>,
     /// Its stream has ended, and it keeps its activities and entity batches. From cluster version 6 on.
@@ -578,6 +578,6 @@ pub struct Leaving {}
 
 impl From<Kind> for Frame {
     fn from(kind: Kind) -> Self {
-        Self { kind: Some(kind), agreed: 0 }
+        Self { kind: Some(kind), cluster_version: 0 }
     }
 }

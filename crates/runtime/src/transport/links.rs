@@ -1,6 +1,6 @@
 //! Interfaces for sending frames to peers and receiving theirs.
 //!
-//! A *session* is a period of connectivity between two nodes. The carrier provides sockets and
+//! A *session* is a period of connectivity between two nodes. The transport provides sockets and
 //! authentication, or an in-memory link in tests.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use engine::id::NodeId;
 
-use super::edition::Agreed;
+use super::cluster_version::ClusterVersion;
 use super::frame::Frame;
 
 /// A frame's send queue. Separate lanes keep snapshots from delaying heartbeats.
@@ -31,7 +31,7 @@ pub struct Peer {
 }
 
 /// A transport for frames.
-pub trait Carrier: Send + Sync + std::fmt::Debug {
+pub trait Transport: Send + Sync + std::fmt::Debug {
     /// Queues a frame without blocking. Drops it and returns `false` if there is no session or the queue is full.
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool;
     /// Ends the session with a node, if there is one; another may begin.
@@ -58,61 +58,61 @@ pub trait FrameHandler: Send + Sync + std::fmt::Debug {
     fn removed(&self) {}
 }
 
-/// A handle to the carrier. In a single-node deployment it sends nothing.
+/// A handle to the transport. In a single-node deployment it sends nothing.
 #[derive(Debug, Clone)]
 pub struct Links {
-    carrier: Option<Arc<dyn Carrier>>,
-    agreed: Agreed,
+    transport: Option<Arc<dyn Transport>>,
+    cluster_version: ClusterVersion,
 }
 
 impl Links {
-    /// Creates links over this carrier.
-    pub fn new(carrier: Arc<dyn Carrier>) -> Self {
-        Self { carrier: Some(carrier), agreed: Agreed::not_yet() }
+    /// Creates links over this transport.
+    pub fn new(transport: Arc<dyn Transport>) -> Self {
+        Self { transport: Some(transport), cluster_version: ClusterVersion::not_yet() }
     }
 
     /// Links with no peers.
     pub fn none() -> Self {
-        Self { carrier: None, agreed: Agreed::not_yet() }
+        Self { transport: None, cluster_version: ClusterVersion::not_yet() }
     }
 
     /// The cluster version, which each frame carries.
-    pub fn agreed(&self) -> &Agreed {
-        &self.agreed
+    pub fn cluster_version(&self) -> &ClusterVersion {
+        &self.cluster_version
     }
 
     /// Whether this node can have peers.
     pub fn are_some(&self) -> bool {
-        self.carrier.is_some()
+        self.transport.is_some()
     }
 
-    /// See [`Carrier::cut`].
+    /// See [`Transport::cut`].
     pub fn cut(&self, node: NodeId) {
-        self.carrier.iter().for_each(|carrier| carrier.cut(node));
+        self.transport.iter().for_each(|transport| transport.cut(node));
     }
 
-    /// See [`Carrier::refuse`].
+    /// See [`Transport::refuse`].
     pub fn refuse(&self, peers: BTreeSet<Peer>) {
-        if let Some(carrier) = &self.carrier {
-            carrier.refuse(peers);
+        if let Some(transport) = &self.transport {
+            transport.refuse(peers);
         }
     }
 
-    /// See [`Carrier::is_contested`].
+    /// See [`Transport::is_contested`].
     pub fn is_contested(&self) -> bool {
-        self.carrier.as_ref().is_some_and(|carrier| carrier.is_contested())
+        self.transport.as_ref().is_some_and(|transport| transport.is_contested())
     }
 
-    /// See [`Carrier::sever`].
+    /// See [`Transport::sever`].
     pub fn sever(&self, nodes: BTreeSet<NodeId>) {
-        if let Some(carrier) = &self.carrier {
-            carrier.sever(nodes);
+        if let Some(transport) = &self.transport {
+            transport.sever(nodes);
         }
     }
 
-    /// See [`Carrier::send`].
+    /// See [`Transport::send`].
     pub fn send(&self, to: NodeId, lane: Lane, frame: impl Into<Frame>) -> bool {
-        let frame = Frame { agreed: self.agreed.cluster_version(), ..frame.into() };
-        self.carrier.as_ref().is_some_and(|carrier| carrier.send(to, lane, frame))
+        let frame = Frame { cluster_version: self.cluster_version.get(), ..frame.into() };
+        self.transport.as_ref().is_some_and(|transport| transport.send(to, lane, frame))
     }
 }

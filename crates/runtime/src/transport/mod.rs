@@ -2,8 +2,8 @@
 //!
 //! - [`frame`]: message types
 //! - [`links`]: sending and receiving frames
-//! - [`edition`]: the cluster version, which travels with the frames
+//! - [`cluster_version`]: the cluster version, which travels with the frames
 
-pub mod edition;
+pub mod cluster_version;
 pub mod frame;
 pub mod links;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use api::duration;
 use engine::time::Timestamp;
 use platform::fault::SimEntropy;
 
-use super::duration;
 use super::time::Time;
 
 #[test]
@@ -14,7 +14,10 @@ fn durations_accept_common_spellings() {
         ("5min", 300),
         ("1h30m", 5_400),
         ("1.5h", 5_400),
+        ("1.5d", 129_600),
         ("1w", 604_800),
+        ("0.5 weeks", 302_400),
+        ("1.12:00:00", 129_600),
         ("1H", 3_600),
         ("PT5M", 300),
         ("00:05:00", 300),
@@ -25,6 +28,9 @@ fn durations_accept_common_spellings() {
         assert_eq!(duration::parse(text), Ok(Duration::from_secs(seconds)), "{text}");
     }
     assert_eq!(duration::parse("0.1ms"), Ok(Duration::from_millis(1)));
+    for text in ["0.30000000000000004", ".3"] {
+        assert_eq!(duration::parse_or_seconds(text), Ok(Duration::from_millis(300)), "{text}");
+    }
 }
 
 #[test]
@@ -32,15 +38,15 @@ fn unclear_durations_are_rejected_with_the_reason() {
     let cases = [
         ("5", "unit"),
         ("1h30", "unit"),
-        ("1,5h", "unit"),
+        ("1,5h", "comma"),
         ("PT", "unit"),
         ("6M", "months"),
         ("P1M", "months"),
         ("1y", "years"),
-        ("05:00", "HH:MM:SS"),
-        ("00:61:00", "below 60"),
-        ("1m2d", "largest first"),
+        ("05:00", "00:05:00"),
+        ("1m2d", "largest unit first"),
         ("-1s", "negative"),
+        ("1s ago", "negative"),
         ("99999999999999999w", "too large"),
     ];
     for (text, reason) in cases {

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api::duration;
 use engine::time::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use super::duration;
 use crate::observe::rfc3339;
 
 const MALFORMED: &str = "is not a time like 2027-01-05T09:00:00Z, 2027-01-05 09:00 or 10m ago";

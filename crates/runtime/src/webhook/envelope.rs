@@ -2,8 +2,7 @@
 //!
 //! An event's id is unique and stays the same across redeliveries.
 
-use engine::catalog::LeaseCause;
-use engine::partition::feed::command::LeaseEvent;
+use engine::partition::feed::command::{LeaseCause, LeaseEvent};
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
 use serde_json::{Value, json};
 
@@ -33,8 +32,16 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// The id of an event.
+    /// The id of an event. A resize does not change it.
     pub fn id(&self, event: &LifecycleEvent) -> String {
+        match event.carried.as_deref() {
+            Some(it) => format!("{}.{}.{}.{}", it.hub, it.partition, it.lineage, it.number),
+            None => self.position(event),
+        }
+    }
+
+    /// Where an event is now, in the form of an id.
+    pub fn position(&self, event: &LifecycleEvent) -> String {
         format!("{}.{}.{}.{}", self.hub_id, self.partition, self.lineage, event.number)
     }
 }
@@ -268,7 +275,7 @@ pub fn cause(cause: i32) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::LeaseCause;
+    use engine::partition::feed::command::LeaseCause;
     use engine::time::Timestamp;
 
     use super::*;
@@ -293,6 +300,7 @@ mod tests {
             version: None,
             reason: String::new(),
             lease: Some(lease.clone()),
+            carried: None,
         };
         for (what, site) in [(Lifecycle::Lost, "west"), (Lifecycle::Acquired, "east")] {
             let envelope = cloud_event(&origin, &event(what));

@@ -1,68 +1,18 @@
 //! Sends one webhook request with a timeout, and classifies the response.
-//!
-//! Redirects are not followed, so the settings always show the real destination. An HTTPS receiver needs a
-//! certificate that the system trusts.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::response::Parts;
-use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use rustls::{ClientConfig, RootCertStore};
+use http::{HeaderMap, StatusCode, Uri};
+use reqwest::Client;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::observe::codes;
+use crate::http_client;
 use crate::observe::log::with_causes;
 
 /// Size and time limits for draining a response body. A connection is reused only if its body is fully read.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_WAIT: Duration = Duration::from_secs(1);
-/// The connect timeout, shared among a host's addresses. Without it, a dead address would time out every request.
-const CONNECT_MAX: Duration = Duration::from_secs(8);
-
-/// Connections to receivers, shared by all subscriptions of a node.
-pub type Connections = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
-/// Creates a pool that trusts the system's CAs, which are loaded only if `by_https`. It keeps up to `idle_max` idle
-/// connections per receiver.
-pub fn connect(by_https: bool, idle_max: usize) -> Connections {
-    connections(if by_https { system_authorities() } else { RootCertStore::empty() }, idle_max)
-}
-
-/// Creates a pool that trusts these CAs.
-fn connections(authorities: RootCertStore, idle_max: usize) -> Connections {
-    let config = ClientConfig::builder_with_provider(crate::crypto::provider())
-        .with_safe_default_protocol_versions()
-        .expect("the provider has all that TLS 1.2 and 1.3 need")
-        .with_root_certificates(authorities)
-        .with_no_client_auth();
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_connect_timeout(Some(CONNECT_MAX));
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(config)
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(tcp);
-    Client::builder(TokioExecutor::new()).pool_max_idle_per_host(idle_max).build(connector)
-}
-
-/// The system's trusted CAs, or those named by `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-fn system_authorities() -> RootCertStore {
-    let found = rustls_native_certs::load_native_certs();
-    let mut authorities = RootCertStore::empty();
-    let (usable, _) = authorities.add_parsable_certificates(found.certs);
-    if usable == 0 {
-        let why = found.errors.first().map(|error| with_causes(error));
-        tracing::error!(code = codes::NO_AUTHORITIES.id, why, "HTTPS webhooks are unavailable");
-    }
-    authorities
-}
 
 /// A webhook request.
 #[derive(Debug)]
@@ -75,8 +25,8 @@ pub struct Post {
 }
 
 /// Sends a request and waits for the response head.
-pub async fn send(connections: &Connections, post: Post, timeout: Duration) -> Outcome {
-    match exchange(connections, post, HeaderMap::new(), timeout).await {
+pub async fn send(client: &Client, post: Post, timeout: Duration) -> Outcome {
+    match exchange(client, post, HeaderMap::new(), timeout).await {
         Ok(head) => judged(head.status),
         Err(outcome) => outcome,
     }
@@ -84,30 +34,26 @@ pub async fn send(connections: &Connections, post: Post, timeout: Duration) -> O
 
 /// Sends a request with extra headers, and returns the response head.
 pub async fn exchange(
-    connections: &Connections,
+    client: &Client,
     post: Post,
     headers: HeaderMap,
     timeout: Duration,
 ) -> Result<Parts, Outcome> {
-    let mut request = Request::builder().method(Method::POST).uri(post.url);
-    for (name, value) in &post.headers {
-        request = request.header(*name, value);
+    let mut request = client.post(post.url.to_string()).body(post.body);
+    for (name, value) in post.headers {
+        request = request.header(name, value);
     }
-    let request = request.header(header::USER_AGENT, format!("outlast/{}", outlast_proto::VERSION));
-    let Ok(mut request) = request.body(Full::new(Bytes::from(post.body))) else {
-        return Err(Outcome::Refused("cannot build an HTTP request for the event".to_owned()));
-    };
-    request.headers_mut().extend(headers);
-    match tokio::time::timeout(timeout, connections.request(request)).await {
-        Ok(Ok(response)) => {
-            let (head, body) = response.into_parts();
+    match tokio::time::timeout(timeout, http_client::send(request.headers(headers))).await {
+        Ok(Ok((head, body))) => {
             // Drain the body in the background: some receivers send it 40 ms after the head.
             tokio::spawn(async move {
-                let _read =
-                    tokio::time::timeout(BODY_WAIT, Limited::new(body, BODY_BYTES_MAX).collect()).await;
+                let _read = tokio::time::timeout(BODY_WAIT, http_client::read(body, BODY_BYTES_MAX)).await;
                 drop(post.permit);
             });
             Ok(head)
+        }
+        Ok(Err(error)) if error.is_builder() => {
+            Err(Outcome::Refused("cannot build an HTTP request for the event".to_owned()))
         }
         Ok(Err(error)) => Err(Outcome::Failed(with_causes(&error))),
         Err(_) => Err(Outcome::Failed(format!("no response within {timeout:?}"))),
@@ -143,8 +89,8 @@ pub enum Outcome {
 mod tests {
     use std::sync::Arc;
 
-    use rustls::ServerConfig;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+    use rustls::{RootCertStore, ServerConfig};
     use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
@@ -190,7 +136,7 @@ mod tests {
             trusted.iter().for_each(|one| authorities.add((*one).clone()).expect("a certificate"));
             let url = format!("https://localhost:{port}/hook").parse().expect("a URL");
             let post = Post { url, headers: Vec::new(), body: "{}".to_owned(), permit: None };
-            send(&connections(authorities, 1), post, Duration::from_secs(30)).await
+            send(&http_client::new(authorities), post, Duration::from_secs(30)).await
         };
         assert_eq!(post(&[&certificate]).await, Outcome::Taken);
         let Outcome::Failed(why) = post(&[]).await else { panic!("it was not to be trusted") };
@@ -202,11 +148,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url: Uri =
             format!("http://{}/", listener.local_addr().expect("it is bound")).parse().expect("a URL");
-        let (connections, posts) = (connect(false, 1), Arc::new(tokio::sync::Semaphore::new(1)));
+        let (client, posts) =
+            (http_client::new(RootCertStore::empty()), Arc::new(tokio::sync::Semaphore::new(1)));
         let post = async || {
             let permit = Arc::clone(&posts).acquire_owned().await.ok();
             let post = Post { url: url.clone(), headers: Vec::new(), body: "{}".to_owned(), permit };
-            send(&connections, post, Duration::from_secs(30)).await
+            send(&client, post, Duration::from_secs(30)).await
         };
         let answer = async |mut stream: tokio::net::TcpStream| {
             read_post(&mut stream).await;

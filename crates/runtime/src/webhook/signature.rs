@@ -12,6 +12,10 @@ const PREFIX: &str = "whsec_";
 /// The valid lengths of a decoded secret.
 const BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 
+/// What [`Secret::parse`] accepts.
+pub(crate) const SECRET_RULE: &str =
+    "must be `whsec_` and 24 to 64 bytes in base 64; make one with `openssl rand -base64 32`";
+
 /// A key that receiver and sender share.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Vec<u8>);

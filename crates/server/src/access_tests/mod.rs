@@ -5,15 +5,17 @@
 
 mod app_lease;
 mod loopback;
+mod monitor;
 mod reach;
 mod roles;
 
 use std::path::Path;
 
 use ::http::{HeaderValue, Request, Response, header};
+use api::Need;
 use engine::catalog::{Command, CreateCredential, RemoveCredential, Role};
 use engine::id::NodeId;
-use http_api::permits::{Need, PERMITS};
+use http_api::PERMITS;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
@@ -22,8 +24,8 @@ use ingress::auth::UNAUTHENTICATED_MAX;
 use ingress::grpc::Rpc;
 use node::catalog::credentials::token_hash;
 use outlast_proto::durable_task as proto;
+use peers::credentials::{ClusterId, host_of};
 use peers::identity::ca::{CertificateAuthority, new_key};
-use peers::identity::{ClusterId, host_of};
 use platform::{Disk, Mode};
 use proto::task_hub_sidecar_service_client::TaskHubSidecarServiceClient;
 use runtime::auth::{ROLES, grants, role_name};
@@ -82,7 +84,7 @@ impl Guarded {
             .flag("--partitions", "hubs.partitions", "1")
             .flag("--certificate", "tls.certificate", "/tls/server.pem")
             .flag("--key", "tls.key", "/tls/server.key")
-            .flag("--clients", "tls.client_authority", "/tls/clients.pem");
+            .flag("--clients", "tls.client_ca", "/tls/clients.pem");
         let config = settings.iter().fold(config, |config, (key, value)| config.flag("test", key, value));
         let config = config.load().expect("the settings are valid").config;
         let server = Server::start(config, platform).await.expect("the server starts");
@@ -104,7 +106,7 @@ impl Guarded {
             expires: None,
         });
         self.server.node.catalog().propose(command).await.expect("the catalog answers");
-        self.server.api.access().submit(&self.server.node).await.expect("the catalog answers");
+        self.server.api.access().submit(self.server.node.credentials()).await.expect("the catalog answers");
     }
 
     /// `shown` is the client's certificate and key, if any.
@@ -231,6 +233,8 @@ async fn submit(
         .replace("{service}", "web");
     let path = path.replace(['{', '}'], "");
     let query = if path.starts_with("/runtime") { format!("?taskHub={hub}") } else { String::new() };
+    // No worker answers a call.
+    let query = if path.contains("/calls/") { "?timeout=0".to_owned() } else { query };
     // The body decides whether a transaction needs permission to write.
     let write = r#"{"operations": [{"op": "enqueue", "queue": "q", "value": 1}]}"#;
     let body = if path.ends_with("/transactions") { write } else { "" };
@@ -280,7 +284,7 @@ async fn each_role_has_its_listed_permissions_only_on_its_own_hubs() {
                     Need::Nothing | Need::Authenticated => true,
                     // A hub-scoped credential has no cluster-wide permissions.
                     Need::Node(action) => is_for_all && may(*action),
-                    Need::Hub(action) | Need::HubOr(action, _) => may(*action),
+                    Need::Hub(action) | Need::HubOr(action, ..) => may(*action),
                     Need::Somewhere(action) => grants(role).contains(action),
                 };
                 let status = submit(&mut http, (method, path), Some(name), hub).await.status().as_u16();
@@ -349,8 +353,8 @@ async fn only_health_is_served_without_credentials() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_loopback_listener_requires_credentials_and_the_open_one_does_not() {
     let settings = [
-        ("grpc.listen_guarded", "127.0.0.1:0"),
-        ("http.listen_guarded", "127.0.0.1:0"),
+        ("grpc.listen_tls", "127.0.0.1:0"),
+        ("http.listen_tls", "127.0.0.1:0"),
         ("security.insecure", "true"),
     ];
     let guarded = Guarded::start_with(&settings).await;
@@ -441,7 +445,7 @@ async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
     let ((late, purge), (soon, wait)) = (begun(Rpc::PurgeInstances), begun(Rpc::WaitForInstanceCompletion));
     soon.send(message.clone()).await.expect("it is open");
     drop(soon);
-    let hub = guarded.server.node.hub("default").await.expect("it is there");
+    let hub = guarded.server.node.hubs().get_or_create("default").await.expect("it is there");
     while hub.watchers().count() == 0 {
         tokio::task::yield_now().await;
     }
@@ -492,7 +496,7 @@ async fn valid_certificate_is_reloaded_and_invalid_one_is_ignored() {
     let files = runtime::config::Tls {
         certificate: "/tls/server.pem".into(),
         key: "/tls/server.key".into(),
-        client_authority: None,
+        client_ca: None,
     };
     let clock = Arc::clone(&guarded.server.node.platform().clock);
     let certificates =

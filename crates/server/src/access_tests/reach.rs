@@ -13,7 +13,7 @@ async fn hub_operator_cannot_make_a_node_post_to_a_url() {
         Guarded::start_with(&[("security.trust_loopback", "false"), ("location.site", "east")]).await;
     guarded.add_credential("team", Role::Operator, &[OWN]).await;
     guarded.add_credential("all", Role::Operator, &[]).await;
-    guarded.server.node.hub(OWN).await.expect("it is there");
+    guarded.server.node.hubs().get_or_create(OWN).await.expect("it is there");
     let (mut http, path) = (guarded.http().await, format!("/api/v1/hubs/{OWN}/lease/policy"));
     let (one, other) = (Some("http://127.0.0.1:4002/api/v1/approvals/1"), Some("https://probe.example/"));
     let tries = [
@@ -36,7 +36,7 @@ async fn hub_operator_cannot_make_a_node_post_to_a_url() {
 async fn a_wait_over_http_ends_with_its_credential() {
     let guarded = Guarded::start().await;
     guarded.add_credential("ann", Role::Client, &[]).await;
-    let hub = guarded.server.node.hub(OWN).await.expect("it is there");
+    let hub = guarded.server.node.hubs().get_or_create(OWN).await.expect("it is there");
     let (mut http, path) = (guarded.http().await, format!("/api/v1/hubs/{OWN}/instances"));
     let start = json!({ "name": "Order", "id": "a" }).to_string();
     assert_eq!(send(&mut http, ("POST", &path), Some("ann"), start).await.status(), 201);
@@ -82,7 +82,7 @@ async fn body_delayed_until_after_revocation_has_no_effect() {
     stream.read_exact(&mut continue_line).await.expect("the body is asked for");
     let revoke = Command::RemoveCredential(RemoveCredential { name: "thief".to_owned() });
     guarded.server.node.catalog().propose(revoke).await.expect("the catalog answers");
-    guarded.server.api.access().submit(&guarded.server.node).await.expect("the catalog answers");
+    guarded.server.api.access().submit(guarded.server.node.credentials()).await.expect("the catalog answers");
     stream.write_all(body.as_bytes()).await.expect("it reads");
     let mut status = [0; 12];
     stream.read_exact(&mut status).await.expect("an answer");

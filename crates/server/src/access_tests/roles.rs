@@ -6,24 +6,28 @@
 use super::*;
 
 const READERS: &[Role] = &[Role::Viewer, Role::Client, Role::Operator, Role::RecoveryAdmin, Role::Deployer];
+const MONITORS: &[Role] =
+    &[Role::Viewer, Role::Client, Role::Operator, Role::RecoveryAdmin, Role::Deployer, Role::Monitor];
 const OPERATOR: &[Role] = &[Role::Operator];
+const ON_CALL: &[Role] = &[Role::Operator, Role::RecoveryAdmin];
 const RECOVERY: &[Role] = &[Role::RecoveryAdmin];
 const DEPLOYER: &[Role] = &[Role::Deployer];
 const SECURITY: &[Role] = &[Role::SecurityAdmin];
 
 /// Requests, and the roles that may make them with a cluster-wide credential.
 const WHO_MAY: &[(&str, &str, &[Role])] = &[
-    ("GET", "/metrics", READERS),
-    ("GET", "/api/v1/status", READERS),
-    ("GET", "/api/v1/health", READERS),
+    ("GET", "/metrics", MONITORS),
+    ("GET", "/api/v1/status", MONITORS),
+    ("GET", "/api/v1/health", MONITORS),
     ("GET", "/api/v1/recovery", READERS),
     ("GET", "/api/v1/hubs", READERS),
     ("GET", "/api/v1/cluster/plan", READERS),
     ("GET", "/api/v1/nodes", READERS),
     ("GET", "/api/v1/nodes/{node}", READERS),
+    ("GET", "/api/v1/partitions", READERS),
     ("GET", "/api/v1/faults", READERS),
     ("POST", "/api/v1/faults", OPERATOR),
-    ("DELETE", "/api/v1/faults/{number}", OPERATOR),
+    ("DELETE", "/api/v1/faults/{number}", ON_CALL),
     ("GET", "/api/v1/drills", READERS),
     ("GET", "/api/v1/drills/{number}", READERS),
     ("POST", "/api/v1/drills", RECOVERY),
@@ -31,13 +35,16 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("PUT", "/api/v1/health/report", OPERATOR),
     ("DELETE", "/api/v1/health/report", OPERATOR),
     ("POST", "/api/v1/cluster/apply", OPERATOR),
-    ("DELETE", "/api/v1/nodes/{node}", OPERATOR),
+    ("PUT", "/api/v1/hubs/{hub}/events/subscriptions/{name}", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/retention", OPERATOR),
+    ("DELETE", "/api/v1/nodes/{node}", ON_CALL),
     ("PUT", "/api/v1/nodes/{node}/capacity", OPERATOR),
-    ("POST", "/api/v1/nodes/{node}/drain", OPERATOR),
-    ("POST", "/api/v1/nodes/{node}/resume", OPERATOR),
-    ("POST", "/api/v1/clock/confirm", OPERATOR),
-    ("DELETE", "/api/v1/queued/{number}", OPERATOR),
-    ("POST", "/api/v1/hubs/{hub}/lease/move", OPERATOR),
+    ("POST", "/api/v1/nodes/{node}/drain", ON_CALL),
+    ("POST", "/api/v1/nodes/{node}/resume", ON_CALL),
+    ("POST", "/api/v1/clock/confirm", ON_CALL),
+    ("DELETE", "/api/v1/queued/{number}", ON_CALL),
+    ("POST", "/api/v1/hubs/{hub}/lease/move", ON_CALL),
+    ("POST", "/api/v1/hubs/{hub}/instances/{id}/activities/1/heartbeat", &[Role::Worker]),
     ("DELETE", "/api/v1/hubs/{hub}/instances/{id}", OPERATOR),
     ("DELETE", "/runtime/webhooks/durabletask/instances", OPERATOR),
     ("DELETE", "/api/v1/hubs/{hub}", OPERATOR),
@@ -60,15 +67,19 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("GET", "/api/v1/hubs/{hub}/backup/archives", READERS),
     ("GET", "/api/v1/hubs/{hub}/backup/archives?from=invalid", RECOVERY),
     ("GET", "/api/v1/hubs/{hub}/backup/archives?archive=a", RECOVERY),
-    ("POST", "/api/v1/hubs/{hub}/backup/create", OPERATOR),
-    ("POST", "/api/v1/hubs/{hub}/backup/verify", OPERATOR),
-    ("POST", "/api/v1/hubs/{hub}/backup/diff", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/backup/create", ON_CALL),
+    ("POST", "/api/v1/hubs/{hub}/backup/verify", ON_CALL),
+    ("POST", "/api/v1/hubs/{hub}/backup/diff", ON_CALL),
     ("POST", "/api/v1/hubs/{hub}/backup/expire", RECOVERY),
-    ("POST", "/api/v1/hubs/{hub}/freeze", OPERATOR),
-    ("POST", "/api/v1/hubs/{hub}/thaw", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/freeze", ON_CALL),
+    ("POST", "/api/v1/hubs/{hub}/thaw", ON_CALL),
     ("POST", "/api/v1/hubs/{hub}/thaw?attest_source_dead=true", RECOVERY),
     ("POST", "/api/v1/restore-plans/hubs", RECOVERY),
     ("POST", "/api/v1/restore-plans/cluster", RECOVERY),
+    ("POST", "/api/v1/hubs/{hub}/export", OPERATOR),
+    ("GET", "/api/v1/hubs/{hub}/export", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/import", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/resize", OPERATOR),
     ("POST", "/api/v1/restores", RECOVERY),
     ("POST", "/api/v1/restores/{number}/cancel", RECOVERY),
     ("GET", "/api/v1/restores", READERS),
@@ -83,6 +94,8 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("GET", "/api/v1/hubs/{hub}/parked-messages", READERS),
     ("POST", "/api/v1/hubs/{hub}/parked-messages/resolve", RECOVERY),
     ("GET", "/api/v1/hubs/{hub}/purges", READERS),
+    ("GET", "/api/v1/hubs/{hub}/erasures", READERS),
+    ("POST", "/api/v1/hubs/{hub}/erasures", OPERATOR),
     ("POST", "/api/v1/hubs/{hub}/backup/restore-instance", RECOVERY),
     ("POST", "/api/v1/hubs/{hub}/backup/restore-purged", RECOVERY),
     ("PUT", "/api/v1/hubs/{hub}/link", RECOVERY),
@@ -148,7 +161,7 @@ async fn creating_a_hub_afresh_requires_operator_and_recovery_admin() {
         request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("a token"));
         client.clone().create_task_hub(request).await.map(drop).map_err(|status| status.code())
     };
-    let hub = async || guarded.server.node.hub("default").await.expect("it is there").id();
+    let hub = async || guarded.server.node.hubs().get_or_create("default").await.expect("it is there").id();
     let before = hub().await;
     for role in ROLES {
         guarded.add_credential(role_name(role), role, &[]).await;

@@ -41,7 +41,7 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     let server = Server::start(config(), platform).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "default", "partitions": 1}))).await;
-    let hub = server.node().hub("default").await.expect("it is there");
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is there");
     let lineage = hub.feed(PartitionId(0)).await.expect("it is led").lineage;
     let mut requests = Vec::new();
     // Small batches, because applying an entry restarts for each row that is not loaded.
@@ -149,7 +149,7 @@ async fn a_deadlock_is_found_behind_a_thousand_other_locks() {
     let both = json!(["orphaned", "deadlock"]);
     let so = tokio::time::timeout(Duration::from_secs(300), async { while fetch().await != both {} }).await;
     assert!(so.is_ok(), "{}", fetch().await);
-    let hub = server.node().hub("default").await.expect("it is there");
+    let hub = server.node().hubs().get_or_create("default").await.expect("it is there");
     let first = hub.locks_until(|| std::future::ready(())).await.expect("it answers");
     assert_eq!(first.len(), 1_000, "a scan that times out still returns some");
     drop(hub);

@@ -174,7 +174,7 @@ async fn pending_waits_do_not_delay_shutdown() {
     client.call("POST", "/api/v1/hubs/orders/instances", Some(json!({"name": "Order", "id": "x"}))).await;
     let waiting = client.get("/api/v1/hubs/orders/instances/x/wait?timeout=60");
     let is_waited_for = async {
-        let hub = server.node.hub("orders").await.expect("it is there");
+        let hub = server.node.hubs().get_or_create("orders").await.expect("it is there");
         while hub.watchers().count() == 0 {
             tokio::task::yield_now().await;
         }
@@ -198,7 +198,7 @@ async fn wait_ends_when_the_hub_is_deleted() {
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
     client.call("POST", "/api/v1/hubs/orders/instances", Some(json!({"name": "Order", "id": "x"}))).await;
-    let hub = server.node.hub("orders").await.expect("it is there");
+    let hub = server.node.hubs().get_or_create("orders").await.expect("it is there");
     let delete = async {
         while hub.watchers().count() == 0 {
             tokio::task::yield_now().await;
@@ -246,8 +246,11 @@ async fn hub_half_created_on_a_full_disk_has_an_unknown_outcome_and_does_not_blo
     let early = Client(server.http()[0]).get("/api/v1/hubs/half/instances").await;
     assert_eq!(early.1["code"], codes::DISK_FULL.id);
     disk.set_capacity(None);
-    let mut changes = server.node().hub_changes();
-    changes.wait_for(|_| !server.node().open_hub_list().is_empty()).await.expect("it opens without a call");
+    let mut changes = server.node().hub_registry().changes();
+    changes
+        .wait_for(|_| !server.node().hub_registry().list().is_empty())
+        .await
+        .expect("it opens without a call");
     let start = Some(json!({"name": "Order"}));
     assert_eq!(Client(server.http()[0]).call("POST", "/api/v1/hubs/half/instances", start).await.0, 201);
     server.stop().await.expect("it stops");
@@ -258,7 +261,7 @@ async fn restart_under_a_new_id_keeps_a_non_json_input() {
     let server = Server::start(config(), platform(&SimDisk::new(4))).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "default"}))).await;
-    let hub = server.node.hub("default").await.expect("it is there");
+    let hub = server.node.hubs().get_or_create("default").await.expect("it is there");
     let id = |text: &str| InstanceId::parse(text).expect("an id");
     let (name, input) = ("Order".to_owned(), Some("plain text".to_owned()));
     let start =

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api::Need;
 use engine::catalog::Role;
-use http_api::permits::{Need, PERMITS};
+use http_api::PERMITS;
 use ingress::grpc::Rpc;
 use runtime::auth::{ROLES, grants, role_name};
 
@@ -32,10 +33,9 @@ Each call and route needs one of the listed roles. A credential that is limited 
             Need::Authenticated => "any role".to_owned(),
             Need::Node(action) => roles(&|role| grants(role).contains(action)) + ", for all task hubs",
             Need::Hub(action) | Need::Somewhere(action) => roles(&|role| grants(role).contains(action)),
-            Need::HubOr(one, other) => {
-                roles(&|role| grants(role).contains(one))
-                    + "; with `final` "
-                    + &roles(&|role| grants(role).contains(other))
+            Need::HubOr(usual, other, case) => {
+                let [usual, other] = [usual, other].map(|it| roles(&|role| grants(role).contains(it)));
+                format!("{usual}; {case}: {other}")
             }
         };
         page.push_str(&format!("| `{method} {path}` | {roles} |\n"));

@@ -45,12 +45,12 @@ async fn node_stops_serving_until_it_regains_a_seed_node_quorum() {
     let mut members = three(&net).await;
     // The partition has a single replica, so its Raft group needs no other node.
     let wanted = ReplicasWanted { target: Some(1), ..ReplicasWanted::default() };
-    let hub = members[0].node.create_hub_with("lonely", (1, Mode::Conservative), wanted, "ann").await;
+    let hub = members[0].node.hub_admin().create_with("lonely", (1, Mode::Conservative), wanted, "ann").await;
     let id = hub.expect("it is created").id();
-    let layout = members[0].node.layout().await.expect("the catalog answers");
+    let layout = members[0].node.layouts().read().await.expect("the catalog answers");
     let at = layout.placement(id, PartitionId(0)).expect("it is placed").replicas[0].node;
     let alone = members.remove(members.iter().position(|member| member.id == at).expect("one of them"));
-    let hub = alone.node.hub("lonely").await.expect("the hub opens");
+    let hub = alone.node.hubs().get_or_create("lonely").await.expect("the hub opens");
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
     wait_for_readiness(&alone, true).await;
     let mut disks = Vec::new();
@@ -81,7 +81,7 @@ async fn list_returns_local_data_and_names_missing_partitions() {
     let members = three(&net).await;
     let node = &members[0].node;
     let wanted = ReplicasWanted { target: Some(1), ..ReplicasWanted::default() };
-    let hub = node.create_hub_with("spread", (6, Mode::Conservative), wanted, "ann").await;
+    let hub = node.hub_admin().create_with("spread", (6, Mode::Conservative), wanted, "ann").await;
     let hub = hub.expect("it is created");
     for number in 0..12 {
         assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));

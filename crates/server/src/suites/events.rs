@@ -338,7 +338,7 @@ async fn lowering_the_limit_drops_no_pending_event_and_dropped_events_are_counte
         let (server, client) = start(&disk, &mail("100", "orders")).await;
         until(&client, |all| all[0]["waiting"] == 0 && all[0]["missed"] == missed).await;
         assert_eq!(receiver.took(200 - missed).await.len(), 200 - missed);
-        let hub = server.node().hub("orders").await.expect("it is open");
+        let hub = server.node().hubs().get_or_create("orders").await.expect("it is open");
         assert_eq!(hub.metrics().events_missed.get(), missed as u64);
         let feed = hub.feed(engine::id::PartitionId(0)).await.expect("an answer");
         assert_eq!(feed.keep.to_string(), keep);

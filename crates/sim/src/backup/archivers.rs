@@ -5,14 +5,12 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 
-use archive::frontier::{Frontier, Mark};
-use archive::objects::LogEntry;
+use archive::objects::{Frontier, LogEntry, Mark};
 use archive::writer::{self, Snapshot};
 use archive::{Archive, Error};
-use engine::catalog::backup::BackupConfig;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
-use engine::partition::maintenance::Operation;
+use engine::partition::maintenance::{BackupConfig, Operation};
 use engine::time::Timestamp;
 use partition::core::Partition;
 use partition::maintenance::MaintenanceStatus;

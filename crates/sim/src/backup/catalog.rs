@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use engine::catalog::backup::{RestoreJob, RestoreStage, backups};
+use engine::catalog::backup::{RestoreJob, RestoreStage, Transfer, backups};
 use engine::catalog::{
     self, Command, CreateHub, Effect, Entry, HubView, Placed, RaiseClusterVersion, Refusal, RegisterNode,
     Reply,
@@ -58,7 +58,7 @@ impl<'a> Catalog<'a> {
     pub(crate) fn new(run: &'a Run) -> Result<Self, Violation> {
         let (catalog, nodes) = (Self::empty(run), FOUNDERS.map(registration).map(Command::RegisterNode));
         let raise = Command::RaiseClusterVersion(RaiseClusterVersion {
-            to: catalog::CLUSTER_VERSION,
+            to: engine::cluster_version::CLUSTER_VERSION,
             nodes: FOUNDERS.to_vec(),
         });
         for command in
@@ -80,6 +80,11 @@ impl<'a> Catalog<'a> {
     /// The newest restore.
     pub(crate) fn job(&self) -> Option<RestoreJob> {
         self.view(backups).restores.pop()
+    }
+
+    /// The newest import or resize.
+    pub(crate) fn transfer(&self) -> Option<Transfer> {
+        self.view(backups).transfers.pop()
     }
 
     pub(crate) fn must_apply(&self, command: Command) -> Result<(), Violation> {

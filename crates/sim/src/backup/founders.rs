@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Archive, Bucket, Error};
+use archive::erasure::Erasures;
+use archive::{Archive, Bucket};
 use engine::catalog::backup::RestoreJob;
 use engine::catalog::{self, Command, HubView, Lease, Reply};
 use engine::id::{HubId, Lineage, NodeId};
@@ -94,13 +95,17 @@ impl Host for Founder<'_> {
         // If the job has ended on another node, retention may have deleted its objects.
         let is_pinned = self.catalog.job().is_some_and(|job| job.id == hub.0 && job.is_running());
         if let Err(error) = &outcome
-            && !matches!(error, OperationError::Archive(Error::Unavailable(_)))
+            && !matches!(&error, OperationError::Archive(it) if it.is_unavailable())
             && is_pinned
             && !self.disk.is_halted()
         {
             return self.run.fail(AdvertisedCutsRestore.because(error)).await;
         }
         outcome
+    }
+
+    async fn erasures(&self, _: &str, _: Option<&Bucket>) -> Result<Erasures, OperationError> {
+        Ok(Erasures::default())
     }
 
     async fn sleep(&self, duration: Duration) {

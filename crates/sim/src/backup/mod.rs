@@ -14,8 +14,8 @@ pub(crate) mod store;
 pub(crate) mod tasks;
 
 use archive::objects::Descriptor;
-use engine::catalog::backup::{BackupConfig, KEEP_DAYS, RestoreJob};
-use engine::partition::maintenance::{Barrier, FROZEN_MANUALLY, Operation};
+use engine::catalog::backup::{KEEP_DAYS, RestoreJob};
+use engine::partition::maintenance::{BackupConfig, Barrier, FROZEN_MANUALLY, Operation};
 use futures_util::future::try_join3;
 use platform::fault::{Restart, SimDisk, SimEntropy};
 
@@ -172,7 +172,7 @@ pub(crate) fn backup_config(run: &Run) -> BackupConfig {
 pub(crate) async fn enable_backup(run: &Run) {
     let (archive, hub) = (run.archive.id.clone(), definition(SOURCE, run.archive.partitions));
     let descriptor = Descriptor { archive, lineage: 1, hub, ..Descriptor::default() };
-    while run.archive.bucket.describe(descriptor.clone()).await.is_err() {
+    while archive::history::describe(&run.archive.bucket, descriptor.clone()).await.is_err() {
         run.pause(20 * MS).await;
     }
     run.maintain_all(Operation::Configure(backup_config(run))).await;

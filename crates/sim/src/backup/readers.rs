@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::stage::{Meter, stage_hub};
-use archive::{Cut, Error, RestoreRange, Timeline, retention};
+use archive::stage::stage_hub;
+use archive::{Cut, Error, Meter, RestoreRange, Timeline, retention};
 use engine::rows::{Key, WorkingSet};
 use engine::time::Timestamp;
 use platform::Disk;
@@ -32,7 +32,7 @@ pub(super) enum Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        if matches!(error, Error::Unavailable(_)) {
+        if error.is_unavailable() {
             Self::Retry
         } else if matches!(error, Error::Inconsistent(_) | Error::Diverged { .. }) {
             ReplayMatchesLive.because(error).into()
@@ -156,7 +156,7 @@ pub(super) async fn prune(run: &Run) -> Result<(), Violation> {
         run.trace(format_args!("pruned: {pruned:?}"));
         match pruned {
             Ok(objects) => run.reach_if("retention deleted objects", objects > 0),
-            Err(Error::Unavailable(_) | Error::NoRestorePoint(_)) => {}
+            Err(Error::Unavailable(_) | Error::WrongStore { .. } | Error::NoRestorePoint(_)) => {}
             Err(error) => {
                 return Err(AdvertisedCutsRestore.because(format_args!("retention failed: {error}")));
             }

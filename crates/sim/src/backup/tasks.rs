@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use archive::frontier::Frontier;
+use archive::objects::Frontier;
 use archive::{Archive, Bucket, frame};
 use engine::id::PartitionId;
+use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
@@ -66,7 +67,8 @@ pub(crate) struct Run {
 impl Run {
     pub(crate) fn new(world: World, random: SimEntropy) -> Self {
         let store = Arc::new(SimStore::new(random.below(u64::MAX)));
-        let bucket = Bucket { store: store.clone(), cluster_version: engine::catalog::CLUSTER_VERSION };
+        let bucket =
+            Bucket { store: store.clone(), cluster_version: engine::cluster_version::CLUSTER_VERSION };
         let archive = Archive::new(bucket, "a1b2c3".to_owned(), 1, world.setup.partitions);
         Self {
             world: RefCell::new(world),
@@ -195,6 +197,21 @@ impl Run {
             .call(partition, delay, |to, caller| SimEvent::Ask { to, partition, request, requester: caller })
             .await
         {
+            Some(Settled::Reply(Ok(Outcome::Partition(reply)))) => Ok(reply),
+            _ => Err(Unavailable::Unknown),
+        }
+    }
+
+    /// Sends a command with its large payloads to the newest leader.
+    pub(crate) async fn submit(
+        &self,
+        partition: PartitionId,
+        command: Command,
+    ) -> Result<Reply, Unavailable> {
+        let (call, at) = (self.next_number(), self.now() + self.random.below(STEP));
+        let to = self.world().leader(partition).ok_or(Unavailable::NotLeading)?;
+        self.world().upload_and_send(at, (to, partition), command, Requester::Task(call));
+        match self.within(CALL_TIMEOUT, until(|| self.world().responses.remove(&call))).await {
             Some(Settled::Reply(Ok(Outcome::Partition(reply)))) => Ok(reply),
             _ => Err(Unavailable::Unknown),
         }

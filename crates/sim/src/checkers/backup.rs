@@ -1,4 +1,4 @@
-//! The invariants of backup and restore, checked against each partition's [`Reference`].
+//! The invariants of backup, restore and resize, checked against each partition's [`Reference`].
 
 use archive::objects::Segment;
 use engine::partition::invariants;
@@ -21,6 +21,7 @@ pub enum Violation {
     RestoreEndsInOneLineage,
     FencesRise,
     FrozenHasNoEffects,
+    ResizeEndsInOneHub,
 }
 
 impl Violation {
@@ -34,6 +35,7 @@ impl Violation {
             Self::RestoreEndsInOneLineage => "RestoreEndsInOneLineage",
             Self::FencesRise => "FencesRise",
             Self::FrozenHasNoEffects => "FrozenHasNoEffects",
+            Self::ResizeEndsInOneHub => "ResizeEndsInOneHub",
         }
     }
 

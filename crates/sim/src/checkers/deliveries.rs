@@ -39,7 +39,9 @@ impl Deliveries {
             }
             let last = self.last.entry((partition, event.instance.clone())).or_default();
             let before = std::mem::replace(last, event.number.max(*last));
-            let is_late = self.refused.contains(&(partition, event.number));
+            let is_late = self.refused.contains(&(partition, event.number))
+                // A dead letter of the hub before a resize.
+                || event.carried.as_ref().is_some_and(|it| it.awaited_by.is_empty());
             require(event.number > before || is_late, "EverythingIsTold", || {
                 format!("{partition:?}: event {event:?} comes for the first time after number {before}")
             })?;

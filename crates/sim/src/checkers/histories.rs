@@ -56,6 +56,11 @@ impl Histories {
         self.appended(given)
     }
 
+    /// The terms of a resized hub start again.
+    pub fn on_resized(&mut self) {
+        self.pasts.clear();
+    }
+
     /// Records `times` deliveries of an event without a request id, which cannot be deduplicated.
     pub fn on_raised(&mut self, payload: &str, times: u64) {
         *self.unnamed.entry(payload.to_owned()).or_default() += times;

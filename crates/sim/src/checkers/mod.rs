@@ -53,7 +53,6 @@
 //! | OnlyTheOldGo             | `workloads::auxiliary::retention` |
 //! | ReportsNeverGoBack       | `workloads::auxiliary::reports` |
 //! | MovesAreToldOnce         | `workloads::auxiliary::lease_events` |
-//! | EntriesAreKnown          | `workloads::auxiliary::upgrade` |
 //! | AnswersAreCommitted      | `cluster::requests`, where answers pass |
 //! | NothingIsDisputed        | `cluster::feeding` |
 //! | FullDisksLeadNothing     | `cluster::disks` |
@@ -82,7 +81,7 @@
 //! | NoSiteIsNeededOnTheWay   | `control::sites` |
 //! | ClusterSettles           | `control::settled` |
 //!
-//! The invariants of backup runs are in [`backup::Violation`], and those of recovery runs in [`recovery::Violation`].
+//! The invariants of backup and resize runs are in [`backup::Violation`], and those of recovery runs in [`recovery::Violation`].
 //!
 //! A checker observes events and reports violations. It never affects the run.
 
@@ -142,6 +141,6 @@ pub struct Checkers {
     pub histories: histories::Histories,
     /// How orchestrations end.
     pub outcomes: outcomes::Outcomes,
-    /// Each partition's committed log and its states. Empty except in backup and recovery runs.
+    /// Each partition's committed log and its states. Empty except in backup, recovery and resize runs.
     pub references: Vec<reference::Reference>,
 }

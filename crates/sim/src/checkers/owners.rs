@@ -29,7 +29,11 @@ impl Owners {
         }
         let first = self.owners.entry(*epoch).or_insert_with(|| owner.clone());
         require(first == owner, "OneSite", || {
-            format!("lease {epoch} is {}'s, and {}'s in {partition:?}", first.party(), owner.party())
+            format!(
+                "lease {epoch} is {}'s, and {}'s in {partition:?}",
+                first.lease_owner(),
+                owner.lease_owner()
+            )
         })
     }
 }

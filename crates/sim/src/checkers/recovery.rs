@@ -1,8 +1,9 @@
 //! The invariants of quorum recovery, checked against the [`Reference`] of the lost lineage.
 
 use archive::objects::LogEntry;
+use engine::catalog::PlacementView;
 use engine::catalog::recovery::PartitionRecovery;
-use engine::catalog::{PlacementView, WITNESSES_FROM};
+use engine::id::WITNESSES_FROM;
 use engine::partition::view::Meta;
 use engine::recovery::{Loss, Position};
 use engine::time::Timestamp;

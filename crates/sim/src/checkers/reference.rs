@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 
 use archive::objects::LogEntry;
 use bytes::Bytes;
-use engine::catalog::recovery::RecoveryJob;
-use engine::id::{LogId, PartitionId};
+use engine::id::{InstanceId, LogId, PartitionId};
 use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{self, Channel, Maintenance, Operation};
 use engine::partition::view;
 use engine::rows::{Key, Needs, Range, WorkingSet};
-use partition::messages::Perform;
+use partition::messages::ReleasedEffect;
 use prost::Message;
 use replication::testing::memory_log::proposed;
 use storage::GroupLog;
@@ -86,6 +85,11 @@ impl Reference {
         (*index, state)
     }
 
+    /// Whether the committed state has this instance.
+    pub(crate) fn has(&mut self, id: &InstanceId) -> bool {
+        in_memory(&mut self.rows, |rows| view::instance(rows, id, false)).is_some()
+    }
+
     fn record(&mut self, index: u64, entry: &LogEntry) {
         let state = in_memory(&mut self.rows, |rows| {
             let channels = (0..self.partitions).map(|peer| maintenance::channel(rows, PartitionId(peer)));
@@ -108,7 +112,7 @@ impl Reference {
         &mut self,
         process: ProcessId,
         (log, committed): (Option<&GroupLog>, u64),
-        effects: &[Perform],
+        effects: &[ReleasedEffect],
     ) -> Result<(), Violation> {
         for index in self.last().0 + 1..=committed {
             let stored =
@@ -119,10 +123,10 @@ impl Reference {
         let effect = effects.iter().find(|effect| {
             matches!(
                 effect,
-                Perform::Deliver { .. }
-                    | Perform::Provide { .. }
-                    | Perform::Acknowledge { .. }
-                    | Perform::TimersFired { .. }
+                ReleasedEffect::Deliver { .. }
+                    | ReleasedEffect::Provide { .. }
+                    | ReleasedEffect::Acknowledge { .. }
+                    | ReleasedEffect::TimersFired { .. }
             )
         });
         let holds = effect.is_none() || !(before..=committed).all(|index| self.is_frozen(index));
@@ -144,10 +148,19 @@ impl Reference {
             let is_exempt = matches!(entry.command, Some(Command::Maintain(_) | Command::RaiseEpoch(_)));
             // The payloads of a repair pass a recovery's freeze.
             let may_be_repair = matches!(entry.command, Some(Command::StorePayload(_)))
-                && self.last().1.maintenance.freezes.iter().any(|it| RecoveryJob::frozen_by(it).is_some());
-            FrozenHasNoEffects.require(is_exempt || may_be_repair || !self.is_frozen(index - 1), || {
-                format!("entry {index} is {:?}", entry.command)
-            })?;
+                && self
+                    .last()
+                    .1
+                    .maintenance
+                    .freezes
+                    .iter()
+                    .any(|it| engine::recovery::frozen_by(it).is_some());
+            let is_incoming = matches!(entry.command, Some(Command::Install(_) | Command::StorePayload(_)))
+                && self.last().1.maintenance.freezes.iter().any(|it| it == maintenance::FROZEN_INCOMING);
+            FrozenHasNoEffects
+                .require(is_exempt || is_incoming || may_be_repair || !self.is_frozen(index - 1), || {
+                    format!("entry {index} is {:?}", entry.command)
+                })?;
             if !matches!(&entry.command, Some(Command::Maintain(it)) if matches!(it.operation, Some(Operation::Progress(_))))
             {
                 self.last_command = index;

@@ -14,13 +14,13 @@ use crate::violation::{Violation, require};
 const UNSEEN_MAX: u64 = 4;
 
 /// A site and an app.
-type Party = (String, String);
+type LeaseOwner = (String, String);
 
 /// The observed lease records, by version.
 #[derive(Debug, Default)]
 pub struct Steps {
-    announced: BTreeMap<u64, Record<Party>>,
-    parties: Vec<Party>,
+    announced: BTreeMap<u64, Record<LeaseOwner>>,
+    parties: Vec<LeaseOwner>,
 }
 
 impl Steps {
@@ -47,7 +47,7 @@ impl Steps {
     }
 }
 
-fn record(lease: &Lease) -> Record<Party> {
+fn record(lease: &Lease) -> Record<LeaseOwner> {
     let held = |epoch, site: &str, app: &str| OwnedEpoch { epoch, owner: (site.to_owned(), app.to_owned()) };
     Record {
         granted: held(lease.epoch, &lease.owner, &lease.app),

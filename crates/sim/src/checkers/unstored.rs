@@ -3,7 +3,7 @@
 
 use engine::partition::command::Command;
 use partition::core::Partition;
-use partition::messages::{Event, Perform, Request};
+use partition::messages::{Event, ReleasedEffect, Request};
 use replication::Role;
 
 use crate::violation::{Violation, require};
@@ -43,8 +43,8 @@ pub(crate) fn timers_have_to_wait(seed: u64, core: &Partition) -> bool {
 }
 
 /// Checks that no timer fired in such a batch.
-pub(crate) fn on_settled(has_to_wait: bool, performed: &[Perform]) -> Result<(), Violation> {
-    let fires = || performed.iter().any(|perform| matches!(perform, Perform::TimersFired { .. }));
+pub(crate) fn on_settled(has_to_wait: bool, performed: &[ReleasedEffect]) -> Result<(), Violation> {
+    let fires = || performed.iter().any(|perform| matches!(perform, ReleasedEffect::TimersFired { .. }));
     require(!(has_to_wait && fires()), "TablesSetThePace", || {
         "a leader fires timers while it is too far ahead of its tables".to_owned()
     })

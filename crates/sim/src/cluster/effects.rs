@@ -6,7 +6,7 @@
 use engine::id::PartitionId;
 use engine::partition::command::{AcknowledgeMessages, Command};
 use partition::dispatch::{Ended, Work};
-use partition::messages::{Event, Perform, Request};
+use partition::messages::{Event, ReleasedEffect, Request};
 
 use super::World;
 use super::process::CATALOG;
@@ -21,39 +21,42 @@ impl World {
         &mut self,
         process_id: ProcessId,
         partition: PartitionId,
-        perform: Perform,
+        perform: ReleasedEffect,
     ) -> Result<(), Violation> {
-        if let Perform::Provide { .. } | Perform::Deliver { .. } | Perform::Acknowledge { .. } = &perform {
+        use ReleasedEffect::{Acknowledge, Deliver, Provide};
+        if matches!(perform, Provide { .. } | Deliver { .. } | Acknowledge { .. }) {
             self.serves(process_id, partition, "a message")?;
         }
         match perform {
-            Perform::OfferTurn { instance, .. } => self.offer(process_id, partition, Work::Turn { instance }),
-            Perform::OfferActivity { activity, .. } => {
+            ReleasedEffect::OfferTurn { instance, .. } => {
+                self.offer(process_id, partition, Work::Turn { instance })
+            }
+            ReleasedEffect::OfferActivity { activity, .. } => {
                 self.offer(process_id, partition, Work::Activity { key: activity });
             }
-            Perform::OfferBatch(entity) => self.offer(process_id, partition, Work::Batch { entity }),
-            Perform::BatchEnded(entity, ended) => {
+            ReleasedEffect::OfferBatch(entity) => self.offer(process_id, partition, Work::Batch { entity }),
+            ReleasedEffect::BatchEnded(entity, ended) => {
                 self.ended(process_id, partition, &Work::Batch { entity }, ended);
             }
-            Perform::TurnEnded(instance, ended) => {
+            ReleasedEffect::TurnEnded(instance, ended) => {
                 self.ended(process_id, partition, &Work::Turn { instance }, ended);
             }
-            Perform::ActivityEnded(key, ended) => {
+            ReleasedEffect::ActivityEnded(key, ended) => {
                 self.ended(process_id, partition, &Work::Activity { key }, ended)
             }
-            Perform::Provide { to, part } => {
+            Provide { to, part } => {
                 self.marks.reach("payload for another partition");
                 self.send_to_peer(to, part.into());
             }
-            Perform::Deliver { to, messages } => self.send_to_peer(to, Command::ReceiveMessages(messages)),
-            Perform::Acknowledge { to, upto } => {
+            Deliver { to, messages } => self.send_to_peer(to, Command::ReceiveMessages(messages)),
+            Acknowledge { to, upto } => {
                 let (from_lineage, from_index) = self
                     .hosted_replica(process_id, partition)
                     .map_or((0, 0), |it| (it.core.lineage().0, it.core.dependency_index()));
                 let acknowledged = AcknowledgeMessages { from: partition.0, from_lineage, upto, from_index };
                 self.send_to_peer(to, Command::AcknowledgeMessages(acknowledged));
             }
-            Perform::LeadingEnded => {
+            ReleasedEffect::LeadingEnded => {
                 self.marks.reach("leader deposed with a dirty working set");
                 if let Some(hosted) = self.hosted_replica(process_id, partition) {
                     hosted.out.clear();
@@ -69,8 +72,8 @@ impl World {
                 }
                 self.notice(process_id.node, Some(partition));
             }
-            Perform::Leading(_) if partition == CATALOG => {}
-            Perform::Leading(_) => {
+            ReleasedEffect::Leading(_) if partition == CATALOG => {}
+            ReleasedEffect::Leading(_) => {
                 self.queue.push(self.now, SimEvent::SendDesiredMembers(process_id, partition));
                 // A thaw starts a new leadership.
                 if self.hosted_replica(process_id, partition).is_some_and(|it| it.core.is_frozen()) {
@@ -80,14 +83,14 @@ impl World {
                     self.begin_ticker(process_id, partition);
                 }
             }
-            Perform::OwnedBy(owner) => return self.owned_by(process_id, partition, &owner),
-            Perform::ScheduleMoved(..) => self.schedule_moved(process_id, partition),
-            Perform::FeedGrew(by) => self.feed_grew(process_id, partition, by),
-            Perform::InstanceChanged(..)
-            | Perform::TerminationForced(_)
-            | Perform::InstanceHeld(..)
-            | Perform::StartDropped(_)
-            | Perform::TimersFired { .. } => {}
+            ReleasedEffect::OwnedBy(owner) => return self.owned_by(process_id, partition, &owner),
+            ReleasedEffect::ScheduleMoved(..) => self.schedule_moved(process_id, partition),
+            ReleasedEffect::FeedGrew(by) => self.feed_grew(process_id, partition, by),
+            ReleasedEffect::InstanceChanged(..)
+            | ReleasedEffect::TerminationForced(_)
+            | ReleasedEffect::InstanceHeld(..)
+            | ReleasedEffect::StartDropped(_)
+            | ReleasedEffect::TimersFired { .. } => {}
         }
         Ok(())
     }

@@ -331,7 +331,7 @@ impl World {
             self.checkers.members.on_installed(partition, replica, upto)?;
             self.replace(process_id, partition);
         }
-        self.check_cluster_versions(&outputs.log)?;
+        self.mark_joined_turns(&outputs.log);
         self.write(process_id, partition, outputs.log, outputs.flush);
         if let Some(store) = outputs.store
             && let Some(tables) =

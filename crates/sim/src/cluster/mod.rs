@@ -60,6 +60,7 @@ pub struct WrongClock {
 
 /// All state of a simulation run.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct World {
     /// Settings shared by all processes.
     pub setup: Setup,
@@ -116,6 +117,8 @@ pub struct World {
     pub wrong_clock: Option<WrongClock>,
     /// The fault phase is over, and all work must now finish.
     pub healed: bool,
+    /// A resize fills this hub, so its leaders create no schedules of their own.
+    pub is_incoming: bool,
     /// The invariant checkers.
     pub checkers: Checkers,
     /// The event trace.
@@ -127,6 +130,16 @@ pub struct World {
 impl World {
     /// A world in which nothing has started yet.
     pub fn new(setup: Setup, plan: Vec<(Micros, Fault)>, keep_trace: bool) -> Self {
+        let mut world = Self::idle(setup, plan, keep_trace);
+        // A run with a catalog bootstraps its cluster first.
+        if world.setup.sites == 0 {
+            world.begin(MS);
+        }
+        world
+    }
+
+    /// A world in which only the nodes will start.
+    pub(crate) fn idle(setup: Setup, plan: Vec<(Micros, Fault)>, keep_trace: bool) -> Self {
         let random = SimEntropy::new(setup.seed ^ 0x776f_726c_6400_0000);
         let fork = |salt: u64| setup.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ salt;
         let count = usize::try_from(setup.nodes).unwrap_or(1);
@@ -160,6 +173,7 @@ impl World {
             ending: None,
             wrong_clock: None,
             healed: false,
+            is_incoming: false,
             checkers: Checkers::default(),
             trace: Trace::new(keep_trace),
             marks: Marks::default(),
@@ -168,20 +182,24 @@ impl World {
         for node in 0..count {
             world.queue.push(0, SimEvent::Start(node));
         }
-        // A run with a catalog bootstraps its cluster first.
-        if world.setup.sites == 0 {
-            world.begin(MS);
-        }
         world
     }
 
     /// Starts the clients, `pace` apart, and schedules the faults.
     pub fn begin(&mut self, pace: Micros) {
+        self.start_clients(pace);
+        self.schedule_faults();
+    }
+
+    pub(crate) fn start_clients(&mut self, pace: Micros) {
         for client in 0..self.clients.len() {
             self.queue.push(self.now + pace * (1 + client as u64), SimEvent::Client(client));
         }
         self.start_background_traffic();
         self.start_auxiliary();
+    }
+
+    pub(crate) fn schedule_faults(&mut self) {
         for (number, (at, _)) in self.plan.iter().enumerate() {
             self.queue.push(self.now + *at, SimEvent::Fault(number));
         }

@@ -23,8 +23,8 @@ pub fn apart(seed: u64) -> PayloadThresholds {
     let keep = Duration::from_millis(400);
     match seed % 4 {
         0 | 3 => PayloadThresholds { keep, ..PayloadThresholds::default() },
-        1 => PayloadThresholds { above_bytes: 8, part_bytes: 9, keep },
-        _ => PayloadThresholds { above_bytes: 20, part_bytes: 64, keep },
+        1 => PayloadThresholds { above_bytes: 8, part_bytes: 9, keep, packs: false },
+        _ => PayloadThresholds { above_bytes: 20, part_bytes: 64, keep, packs: false },
     }
 }
 

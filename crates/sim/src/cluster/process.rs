@@ -13,7 +13,7 @@ use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use node::replicas::corrupt_replicas::CorruptReplicas;
 use node::replicas::founding::{founding_index, is_founding, open_group};
-use node::{meet_damage, take_replaced};
+use node::{salvage_wal, take_replaced};
 use partition::budget::Budget;
 use partition::clock::{AgreedTime, StampClock};
 use partition::core::{Halt, Partition, Parts, Tuning};
@@ -24,7 +24,7 @@ use partition::replica::backpressure::Backpressure;
 use partition::serving::Serving;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Config, Group, Limits, ReplicaId, SyncLevel};
-use runtime::transport::edition::Agreed;
+use runtime::transport::cluster_version::ClusterVersion;
 use storage::log::{Options, Wal};
 use storage::tables::snapshot;
 use storage::{GroupKey, GroupLog, Record};
@@ -376,7 +376,7 @@ pub struct Process {
     /// The time according to a majority of the seed nodes.
     pub agreed: AgreedTime,
     /// The cluster version known to this process.
-    pub cluster_version: Agreed,
+    pub cluster_version: ClusterVersion,
 }
 
 /// Why a process could not start.
@@ -413,7 +413,7 @@ impl Process {
     ) -> Result<Self, StartError> {
         let (mut log, mut recovered) = Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
         if !recovered.quarantined.is_empty() {
-            let met = meet_damage(&mut log, &mut recovered, setup.nodes > 1);
+            let met = salvage_wal(&mut log, &mut recovered, setup.nodes > 1);
             met.map_err(|why| StartError::Other(why.to_string()))?;
         }
         if let Some((group, damage)) = recovered.quarantined.first_key_value().filter(|_| !is_faulty) {
@@ -521,7 +521,7 @@ impl Process {
             id => Machine::Partition { id, of: setup.partitions },
         };
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
-        let tuning = Tuning { serving, agreed: self.cluster_version.clone(), ..tuning(setup) };
+        let tuning = Tuning { serving, cluster_version: self.cluster_version.clone(), ..tuning(setup) };
         let lineage = replica_spec.founded.map_or(Origin::lineage_of(origin), |it| Lineage(it.lineage));
         let parts = Parts { machine, group, tables, lineage, tuning };
         let core = Partition::open(parts)?;

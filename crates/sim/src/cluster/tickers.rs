@@ -69,10 +69,13 @@ fn is_in_time(view: &ScheduleView) -> Result<(), Violation> {
 impl World {
     /// On a new leader, ensures that the schedule exists and starts the ticker.
     pub(super) fn begin_ticker(&mut self, process_id: ProcessId, partition: PartitionId) {
-        let request = Box::new(Request::Partition(put(partition)));
-        let at = self.soon(50, MS);
-        self.queue
-            .push(at, SimEvent::Ask { to: process_id.node, partition, request, requester: Requester::Peer });
+        if !self.is_incoming {
+            let (request, at) = (Box::new(Request::Partition(put(partition))), self.soon(50, MS));
+            self.queue.push(
+                at,
+                SimEvent::Ask { to: process_id.node, partition, request, requester: Requester::Peer },
+            );
+        }
         // Start after the schedule exists, or the ticker would find nothing due.
         self.queue.push(self.now + 5 * MS, SimEvent::Ticker(process_id, partition));
         if let Some(hosted) = self.hosted_replica(process_id, partition) {

@@ -11,7 +11,7 @@ use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
 use engine::partition::feed::{FeedStatus, LifecycleEvent, dead_letters};
-use node::events::sender::{Step, Terms, WebhookSender};
+use node::events::sender::{SenderSettings, Step, WebhookSender};
 use partition::messages::{Event, Query, QueryResult, Request, Settled, Ticket};
 use runtime::webhook::post::Outcome;
 
@@ -300,7 +300,7 @@ impl HostedReplica {
 /// `None` where the feed is not configured yet.
 fn begun(status: &FeedStatus) -> Option<WebhookSender> {
     let known = status.subscriptions.iter().find(|known| known.name == SUBSCRIPTION)?;
-    let terms = Terms {
+    let terms = SenderSettings {
         subscription: known.name.clone(),
         wanted: Vec::new(),
         batch: 2,

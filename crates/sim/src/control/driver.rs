@@ -13,7 +13,7 @@ use control::replicas::replica_nodes;
 use control::{Action, Event, Layout};
 use engine::catalog::{self, PlacementView};
 use engine::id::{NodeId, PartitionId};
-use node::cluster::node_lease::seeds;
+use node::node_lease::seeds;
 use partition::messages::{self, Query, QueryResult, Request};
 use partition::replica::MembersWanted;
 

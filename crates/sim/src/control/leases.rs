@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::catalog::placement::Absent;
-use engine::catalog::{self, Lease, LeaseCause, LeaseMove};
+use engine::catalog::placement::UnresponsiveNodes;
+use engine::catalog::{self, Lease, LeaseMove};
 use engine::id::{LeaseEpoch, NodeId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
+use engine::partition::feed::command::LeaseCause;
 use engine::time::Timestamp;
-use node::cluster::leader_balance::BalanceInputs;
-use node::leases::sites::SiteView;
+use node::leader_balance::BalanceInputs;
 use node::leases::steps::{self, HubFacts, Raised, Step};
+use node::liveness::sites::SiteView;
 use partition::dispatch::Owner;
 use partition::messages::{Event, Query, Request};
 use platform::clock::Clock as _;
@@ -32,7 +33,7 @@ const SILENCE_MAX: Duration = Duration::from_millis(400);
 
 /// A move that a node is advancing.
 #[derive(Debug)]
-pub(super) struct Raising {
+pub(super) struct AdvancingMove {
     lease: Lease,
     moving: LeaseMove,
     since: Micros,
@@ -106,7 +107,7 @@ impl World {
         let Some(control) = self.control(process_id) else { return Ok(()) };
         let (layout, leases) = (&control.layout, control.watch.leases().to_vec());
         let seen = SiteView::new(&layout.nodes, reachable.into_iter(), &BTreeSet::new());
-        let (absent, held) = (&Absent::default(), BTreeMap::new());
+        let (absent, held) = (&UnresponsiveNodes::default(), BTreeMap::new());
         let around = BalanceInputs { layout, seen: &seen, absent, leases: &leases, leaders, held };
         for step in control.watch.leaders().hand_overs(around, node_id(process_id.node), now) {
             let partition = partition_of(step.group);
@@ -175,7 +176,7 @@ impl World {
         let Some(control) = self.control(process_id) else { return };
         control.calls.retain(|_, call| !matches!(call, Call::Raise(_) | Call::Epoch(_)));
         let (raised, epochs) = (BTreeMap::new(), BTreeMap::new());
-        control.raising = Some(Raising { lease, moving, since, raised, epochs });
+        control.raising = Some(AdvancingMove { lease, moving, since, raised, epochs });
         for partition in (0..partitions).map(PartitionId) {
             let request = Request::Partition(Command::RaiseEpoch(command.clone()));
             self.call_leader(process_id, partition, CallBody::Request(request), Call::Raise(partition));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use control::LocalState;
 use control::repair::ReplicaFault;
-use engine::catalog::CLUSTER_VERSION;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 use storage::GroupKey;
@@ -79,7 +79,7 @@ impl LocalState for SimulatedNode<'_> {
         self.connected_nodes().into_iter().map(|node| (node, CLUSTER_VERSION)).collect()
     }
 
-    fn agreed_cluster_version(&self) -> u32 {
-        self.process.cluster_version.cluster_version()
+    fn known_cluster_version(&self) -> u32 {
+        self.process.cluster_version.get()
     }
 }

@@ -37,11 +37,11 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
 use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
-use node::leases::steps::Watch;
+use node::leases::steps::LeaseTracker;
 use partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 use storage::GroupKey;
 
-use self::leases::Raising;
+use self::leases::AdvancingMove;
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, node_id};
 use crate::cluster::queue::{ProcessId, Requester, SimEvent};
@@ -65,8 +65,8 @@ pub struct Control {
     scrubbed: usize,
     /// The failure detector.
     silence: NodeLiveness,
-    watch: Watch,
-    raising: Option<Raising>,
+    watch: LeaseTracker,
+    raising: Option<AdvancingMove>,
     /// This process's node lease.
     lease: Lease,
     /// The time according to the seed nodes.

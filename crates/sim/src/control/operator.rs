@@ -6,12 +6,13 @@ use bytes::Bytes;
 use control::repair::without;
 use engine::catalog::placement::{self, Loads, Requirements};
 use engine::catalog::{
-    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView,
-    PlaceReplicas, Placed, PlacementPolicy, PlacementView, RaiseClusterVersion, RegisterNode, RemoveNode,
-    ReplicaView, SetNodeState, SetPlacementPolicy, SetReplication, Survive,
+    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, Link, MoveLease, NodeState, NodeView, PlaceReplicas,
+    Placed, PlacementPolicy, PlacementView, RaiseClusterVersion, RegisterNode, RemoveNode, ReplicaView,
+    SetNodeState, SetPlacementPolicy, SetReplication, Survive,
 };
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::RequestId;
+use engine::partition::feed::command::LeaseCause;
 use engine::rows::WorkingSet;
 use node::leases::steps;
 use partition::messages::{Outcome, Request, Settled};
@@ -41,7 +42,8 @@ impl World {
             self.operate(&catalog::Command::RegisterNode(register))?;
             if node == 0 {
                 // As a single node does. Later nodes report their version before they join.
-                let raise = RaiseClusterVersion { to: catalog::CLUSTER_VERSION, nodes: vec![1] };
+                let raise =
+                    RaiseClusterVersion { to: engine::cluster_version::CLUSTER_VERSION, nodes: vec![1] };
                 self.operate(&catalog::Command::RaiseClusterVersion(raise))?;
             }
         }

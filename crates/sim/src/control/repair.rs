@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use control::repair::ReplicaFault;
 use engine::id::PartitionId;
+use node::node_storage::scrubber::{Found, scrub};
 use node::replicas::corrupt_replicas::{clear, resync_spec};
-use node::replicas::scrubber::{Found, scrub};
 use partition::core::Halt;
 use partition::messages::Event;
 use replication::LogId;

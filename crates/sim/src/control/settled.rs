@@ -6,7 +6,7 @@ use control::Layout;
 use control::placer::{has_settled, moves};
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
-use node::cluster::node_lease::seeds;
+use node::node_lease::seeds;
 use partition::dispatch::Owner;
 
 use super::group;
@@ -79,7 +79,7 @@ impl World {
             let meta = leader.core.meta().ok()?;
             let owner = Owner::from(&meta);
             if owner != Owner::from(lease) {
-                return Some(format!("{partition:?} is owned by {} {}", owner.party(), owner.epoch));
+                return Some(format!("{partition:?} is owned by {} {}", owner.lease_owner(), owner.epoch));
             }
         }
         let placement = layout.placement(group(partition).0, group(partition).1)?;

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use archive::link::{Controller, LinkStore, Member, Record, Request, State, promotion};
 use archive::{Bucket, Error};
-use engine::catalog::backup::{BACKUP_SINCE, BackupConfig, LinkConfig};
+use engine::catalog::backup::BACKUP_SINCE;
+use engine::partition::maintenance::{BackupConfig, LinkConfig};
 use partition::link_gate::LinkGate;
 use platform::Clock;
 use platform::fault::{SimClock, SimEntropy};

@@ -1,4 +1,4 @@
-//! What the tasks of a recovery run share: the catalog, and the fate of each node.
+//! What the tasks of a recovery run share: the catalog, and the condition of each node.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use engine::recovery::{Evidence, Position};
 use engine::serving::Group;
 use platform::fault::Restart;
 
-use super::leases::Leasing;
+use super::leases::LeaseRoles;
 use crate::backup::backup_config;
 use crate::backup::catalog::{Catalog, SOURCE, definition, registration};
 use crate::backup::tasks::Run;
@@ -30,7 +30,7 @@ pub(super) const SEEDS: [usize; 3] = [5, 6, 7];
 pub(super) const CATALOG_GROUP: Group = (CATALOG, PartitionId(0));
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum NodeCondition {
     Connected,
     /// Runs, and reaches only other isolated nodes.
     Isolated,
@@ -41,8 +41,8 @@ pub(super) enum Fate {
 }
 
 pub(super) struct Member {
-    pub(super) fate: Fate,
-    pub(super) leasing: Leasing,
+    pub(super) condition: NodeCondition,
+    pub(super) leasing: LeaseRoles,
     /// Set while every replica of this process is either open or sealed.
     pub(super) settled: Option<ProcessId>,
     pub(super) sealed: BTreeMap<PartitionId, Evidence>,
@@ -95,12 +95,13 @@ impl<'a> Cluster<'a> {
             let about = RegisterNode { witness: cluster.is_witness(node), ..registration(node_id(node).0) };
             cluster.catalog.must_apply(Command::RegisterNode(about))?;
             if node == 0 {
-                let raise = RaiseClusterVersion { to: catalog::CLUSTER_VERSION, nodes: ids(&[node]) };
+                let raise =
+                    RaiseClusterVersion { to: engine::cluster_version::CLUSTER_VERSION, nodes: ids(&[node]) };
                 cluster.catalog.must_apply(Command::RaiseClusterVersion(raise))?;
             }
-            let leasing = Leasing::new(cluster.placement(CATALOG_GROUP));
+            let leasing = LeaseRoles::new(cluster.placement(CATALOG_GROUP));
             cluster.state().members.push(Member {
-                fate: Fate::Connected,
+                condition: NodeCondition::Connected,
                 leasing,
                 settled: None,
                 sealed: BTreeMap::new(),
@@ -176,18 +177,18 @@ impl<'a> Cluster<'a> {
         self.state().placements.insert(partition, placement);
     }
 
-    pub(super) fn fate(&self, node: usize) -> Fate {
-        self.state().members[node].fate
+    pub(super) fn condition(&self, node: usize) -> NodeCondition {
+        self.state().members[node].condition
     }
 
     /// The nodes with replicas that have one of these fates.
-    pub(super) fn nodes(&self, fates: &[Fate]) -> Vec<usize> {
-        (0..NODES).filter(|node| fates.contains(&self.fate(*node))).collect()
+    pub(super) fn nodes(&self, conditions: &[NodeCondition]) -> Vec<usize> {
+        (0..NODES).filter(|node| conditions.contains(&self.condition(*node))).collect()
     }
 
     /// The nodes on the catalog's side, including the seed nodes.
     pub(super) fn connected(&self) -> BTreeSet<NodeId> {
-        self.nodes(&[Fate::Connected]).into_iter().chain(SEEDS).map(node_id).collect()
+        self.nodes(&[NodeCondition::Connected]).into_iter().chain(SEEDS).map(node_id).collect()
     }
 
     /// A node's process. The world restarts every process, but that of a node that is off does nothing.
@@ -195,20 +196,22 @@ impl<'a> Cluster<'a> {
         self.run
             .world()
             .process_id(node)
-            .filter(|_| matches!(self.fate(node), Fate::Connected | Fate::Isolated))
+            .filter(|_| matches!(self.condition(node), NodeCondition::Connected | NodeCondition::Isolated))
     }
 
     /// Changes a node's fate, and cuts exactly the links between connected and isolated nodes.
-    pub(super) fn set_fate(&self, node: usize, fate: Fate) {
-        self.run.trace(format_args!("node {node} is {fate:?}"));
-        self.state().members[node].fate = fate;
+    pub(super) fn set_condition(&self, node: usize, condition: NodeCondition) {
+        self.run.trace(format_args!("node {node} is {condition:?}"));
+        self.state().members[node].condition = condition;
         let world = &mut *self.run.world();
-        if matches!(fate, Fate::Down | Fate::Dead) {
+        if matches!(condition, NodeCondition::Down | NodeCondition::Dead) {
             world.kill(node, Restart::PowerCut);
         }
         world.network.heal_links();
-        for isolated in self.nodes(&[Fate::Isolated]) {
-            self.nodes(&[Fate::Connected]).into_iter().for_each(|other| world.network.cut(isolated, other));
+        for isolated in self.nodes(&[NodeCondition::Isolated]) {
+            self.nodes(&[NodeCondition::Connected])
+                .into_iter()
+                .for_each(|other| world.network.cut(isolated, other));
         }
     }
 }

@@ -3,7 +3,7 @@
 use engine::id::PartitionId;
 use platform::fault::Restart;
 
-use super::cluster::{CATALOG_GROUP, Cluster, Fate, NODES, SEEDS, nodes_of};
+use super::cluster::{CATALOG_GROUP, Cluster, NODES, NodeCondition, SEEDS, nodes_of};
 use crate::backup::enable_backup;
 use crate::backup::tasks::until;
 use crate::cluster::group_on;
@@ -66,8 +66,8 @@ pub(super) async fn strike(cluster: &Cluster<'_>) -> Result<(), Violation> {
         change_members(cluster, holders).await?;
     }
     run.pause(4 * MS).await;
-    let fate = if random.chance(500) { Fate::Isolated } else { Fate::Down };
-    lost.into_iter().for_each(|node| cluster.set_fate(node, fate));
+    let condition = if random.chance(500) { NodeCondition::Isolated } else { NodeCondition::Down };
+    lost.into_iter().for_each(|node| cluster.set_condition(node, condition));
     cluster.state().faults_until = run.now() + FAULT_PHASE;
     Ok(())
 }
@@ -111,9 +111,10 @@ pub(super) fn aftershock(cluster: &Cluster<'_>) {
     match cluster.run.random.below(30) {
         _ if !cluster.has_faults() => {}
         0 | 1 => crash(cluster),
-        2 | 3 => {
-            cluster.nodes(&[Fate::Down]).into_iter().for_each(|node| cluster.set_fate(node, Fate::Isolated))
-        }
+        2 | 3 => cluster
+            .nodes(&[NodeCondition::Down])
+            .into_iter()
+            .for_each(|node| cluster.set_condition(node, NodeCondition::Isolated)),
         4 if cluster.run.random.chance(400) => reconnect(cluster, 1),
         _ => {}
     }
@@ -121,9 +122,9 @@ pub(super) fn aftershock(cluster: &Cluster<'_>) {
 
 /// Brings back up to `count` lost nodes that are not attested dead.
 pub(super) fn reconnect(cluster: &Cluster<'_>, count: usize) {
-    for node in cluster.pick(cluster.nodes(&[Fate::Isolated, Fate::Down]), count) {
+    for node in cluster.pick(cluster.nodes(&[NodeCondition::Isolated, NodeCondition::Down]), count) {
         cluster.state().members[node].leasing.disconnect(false, &[]);
-        cluster.set_fate(node, Fate::Connected);
+        cluster.set_condition(node, NodeCondition::Connected);
     }
 }
 

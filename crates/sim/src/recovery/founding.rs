@@ -11,7 +11,7 @@ use engine::recovery::{Condition, Evidence, Loss};
 use platform::fault::{Restart, SimDisk};
 use storage::Tables;
 
-use super::cluster::{Cluster, Fate, NODES, index_of};
+use super::cluster::{Cluster, NODES, NodeCondition, index_of};
 use super::replicas::seal_files;
 use crate::backup::readers::read_table;
 use crate::checkers::recovery::Violation::{RecoveryEndsInOneLineage, SourcesStayIntact};
@@ -123,8 +123,10 @@ fn switch(cluster: &Cluster<'_>, part: &PartitionRecovery, founded: Reference) -
         // Lost turns run again.
         world.checkers.results = Results::default();
     }
-    let others =
-        cluster.nodes(&[Fate::Connected]).into_iter().filter(|it| *it != founder && !cluster.is_witness(*it));
+    let others = cluster
+        .nodes(&[NodeCondition::Connected])
+        .into_iter()
+        .filter(|it| *it != founder && !cluster.is_witness(*it));
     cluster.place((HUB, partition), &[vec![founder], cluster.pick(others, 2)].concat())
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use archive::erasure::Erasures;
 use archive::stage::recovery::SealedLog;
 use archive::{Archive, Bucket};
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
@@ -90,6 +91,10 @@ impl Host for SimHost<'_> {
             }
         }
         outcome
+    }
+
+    async fn erasures(&self, _: &str, _: Option<&Bucket>) -> Result<Erasures, OperationError> {
+        Ok(Erasures::default())
     }
 
     async fn sleep(&self, duration: Duration) {

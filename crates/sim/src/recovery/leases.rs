@@ -11,7 +11,7 @@ use engine::serving::lease::{GrantOutcome, Lease};
 use engine::serving::seed::Seed;
 use partition::messages::Event;
 
-use super::cluster::{CATALOG_GROUP, Cluster, Fate, NODES, SEEDS, index_of, nodes_of};
+use super::cluster::{CATALOG_GROUP, Cluster, NODES, NodeCondition, SEEDS, index_of, nodes_of};
 use crate::checkers::recovery::Violation::OneLineageAcknowledges;
 use crate::cluster::process::{HUB, node_id};
 use crate::cluster::queue::{MS, ProcessId};
@@ -20,7 +20,7 @@ use crate::violation::Violation;
 const LEASE: Duration = Duration::from_millis(250);
 
 /// One node's roles as holder and grantor.
-pub(super) struct Leasing {
+pub(super) struct LeaseRoles {
     /// The catalog's placement, as cached on its disk.
     cached: PlacementView,
     seed: Seed,
@@ -34,7 +34,7 @@ pub(super) struct Leasing {
     bridges: &'static [usize],
 }
 
-impl Leasing {
+impl LeaseRoles {
     pub(super) fn new(cached: PlacementView) -> Self {
         let seed = Seed::new((LEASE, LEASE), Lineages::default(), Duration::ZERO);
         Self {
@@ -62,7 +62,7 @@ pub(super) async fn renew(cluster: &Cluster<'_>) -> Result<(), Violation> {
         cluster.run.pause(20 * MS).await;
         let seeds = cluster.placement(CATALOG_GROUP);
         for node in (0..NODES).chain(SEEDS).filter(|node| runs(cluster, *node)) {
-            if cluster.fate(node) == Fate::Connected && cluster.run.random.chance(600) {
+            if cluster.condition(node) == NodeCondition::Connected && cluster.run.random.chance(600) {
                 read_catalog(cluster, node, &seeds)?;
             }
             cluster.process(node).map_or(Ok(()), |process| submit(cluster, process))?;
@@ -104,7 +104,8 @@ fn submit(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violation> {
         (nodes_of(&leasing.cached), leasing.bridges)
     };
     seeds.retain(|seed| {
-        runs(cluster, *seed) && (cluster.fate(*seed) == cluster.fate(node) || bridges.contains(seed))
+        runs(cluster, *seed)
+            && (cluster.condition(*seed) == cluster.condition(node) || bridges.contains(seed))
     });
     let (members, world) = (&mut cluster.state().members, &mut *cluster.run.world());
     world.nodes[node].catch_up(world.now);
@@ -129,7 +130,7 @@ fn submit(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violation> {
     world.partitions_on(process).into_iter().try_for_each(|it| world.feed(process, it, Event::Woke))
 }
 
-/// One attempt of `Node::fence`. Returns whether the fence is proven.
+/// One attempt of `Fences::fence`. Returns whether the fence is proven.
 pub(super) fn fence(
     cluster: &Cluster<'_>,
     lineages: &Lineages,

@@ -11,7 +11,7 @@ use engine::id::{Lineage, NodeId, PartitionId};
 use engine::recovery::{Evidence, Refusal, Survivors};
 use procedures::recovery::{Check, EarlierArchives, select_with};
 
-use super::cluster::{CATALOG_GROUP, Cluster, Fate, index_of};
+use super::cluster::{CATALOG_GROUP, Cluster, NodeCondition, index_of};
 use super::disaster;
 use crate::backup::catalog::OPERATOR;
 use crate::checkers::recovery::Violation::RecoveryEndsInOneLineage;
@@ -40,7 +40,9 @@ pub(super) async fn recover(cluster: &Cluster<'_>) -> Result<(), Violation> {
         let Some(outages) = outages(cluster, founding) else { continue };
         let approved = founding.filter(|job| job.stage() != RecoveryStage::AwaitingApproval);
         let is_led = |partition| {
-            run.world().leader(partition).is_some_and(|node| cluster.fate(node) == Fate::Connected)
+            run.world()
+                .leader(partition)
+                .is_some_and(|node| cluster.condition(node) == NodeCondition::Connected)
         };
         if outages.len() > approved.map_or(0, |job| job.partitions.len())
             || (founding.is_some() && run.random.chance(15))
@@ -72,7 +74,7 @@ fn outages(cluster: &Cluster<'_>, founding: Option<&RecoveryJob>) -> Option<Vec<
 
 fn evidence(cluster: &Cluster<'_>, partition: PartitionId) -> Option<Vec<Evidence>> {
     let mut replicas = Vec::new();
-    for node in cluster.nodes(&[Fate::Connected]) {
+    for node in cluster.nodes(&[NodeCondition::Connected]) {
         let process =
             cluster.process(node).filter(|it| cluster.state().members[node].settled == Some(*it))?;
         let open =
@@ -83,7 +85,7 @@ fn evidence(cluster: &Cluster<'_>, partition: PartitionId) -> Option<Vec<Evidenc
 }
 
 async fn begin(cluster: &Cluster<'_>, outages: Vec<Outage>) -> Result<(), Violation> {
-    let (run, survivors) = (cluster.run, cluster.nodes(&[Fate::Connected]));
+    let (run, survivors) = (cluster.run, cluster.nodes(&[NodeCondition::Connected]));
     let fallback = survivors.iter().copied().find(|node| !cluster.is_witness(*node)).map(node_id);
     let mut job = RecoveryJob {
         hub: HUB.0,
@@ -126,14 +128,16 @@ async fn begin(cluster: &Cluster<'_>, outages: Vec<Outage>) -> Result<(), Violat
         }
     }
     job.partitions.iter_mut().for_each(|part| part.replicas.clear());
-    let ids = |fates: &[Fate]| Vec::from_iter(cluster.nodes(fates).into_iter().map(|node| node_id(node).0));
-    job.lost = ids(&[Fate::Isolated, Fate::Down, Fate::Dead]);
+    let ids = |conditions: &[NodeCondition]| {
+        Vec::from_iter(cluster.nodes(conditions).into_iter().map(|node| node_id(node).0))
+    };
+    job.lost = ids(&[NodeCondition::Isolated, NodeCondition::Down, NodeCondition::Dead]);
     let lost: BTreeSet<_> = job.lost.iter().copied().map(NodeId).collect();
     for node in cluster.placement(CATALOG_GROUP).unfenced(&lost, &cluster.connected()) {
         run.world().marks.reach("lost node needs an attestation");
-        cluster.set_fate(index_of(node.0), Fate::Dead);
+        cluster.set_condition(index_of(node.0), NodeCondition::Dead);
     }
-    job.dead = ids(&[Fate::Dead]);
+    job.dead = ids(&[NodeCondition::Dead]);
     // The catalog refuses the plan if another job has founded its lineage meanwhile.
     cluster.catalog.apply(Command::BeginRecovery(Box::new(job))).map(drop)
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use control::replicas::{ReplicaSpec, replica_nodes};
-use engine::catalog::{PlacementView, WITNESSES_FROM};
-use engine::id::{Lineage, PartitionId};
+use engine::catalog::PlacementView;
+use engine::id::{Lineage, PartitionId, WITNESSES_FROM};
 use engine::recovery::{Condition, Evidence};
 use node::replicas::seal_files::SealFiles;
 use partition::messages::Event;
 use platform::fault::SimDisk;
 use replication::ReplicaId;
 
-use super::cluster::{Cluster, Fate};
+use super::cluster::{Cluster, NodeCondition};
 use crate::backup::tasks::until;
 use crate::checkers::recovery::failed;
 use crate::cluster::process::{HUB, LogWriter, Process, key_of, node_id, tables_path};
@@ -70,7 +70,7 @@ impl<'a> Replicas<'a> {
         let (is_open, stored) = self.with(|it| (it.replicas.contains_key(&partition), it.held(partition)))?;
         let stored = stored.or_else(|| self.sealed.borrow().get(&partition).map(|it| it.replica));
         if placement.founded.is_some() && stored.is_some_and(|it| it % WITNESSES_FROM < placement.first[0]) {
-            return if cluster.fate(node) == Fate::Connected {
+            return if cluster.condition(node) == NodeCondition::Connected {
                 self.quarantine(partition).await
             } else {
                 Ok(())

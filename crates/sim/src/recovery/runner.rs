@@ -4,7 +4,7 @@ use procedures::OperationError;
 use procedures::recovery::round;
 use runtime::observe::codes;
 
-use super::cluster::{Cluster, Fate, SEEDS};
+use super::cluster::{Cluster, NodeCondition, SEEDS};
 use super::host::SimHost;
 use super::replicas::Replicas;
 use crate::backup::tasks::{unless, until};
@@ -33,7 +33,7 @@ async fn follow(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violati
         }
         cluster.state().members[node].settled = Some(process);
         let jobs = cluster.jobs();
-        let job = jobs.last().filter(|_| cluster.fate(node) == Fate::Connected);
+        let job = jobs.last().filter(|_| cluster.condition(node) == NodeCondition::Connected);
         // The job may move on before this node acts.
         cluster.run.pause(20 * MS).await;
         let Some(job) = job else { continue };

@@ -40,11 +40,16 @@ impl World {
         self.queue.push(now + EVERY, SimEvent::BackgroundTraffic);
     }
 
+    /// The id that [`Self::start_once`] would use now.
+    pub(crate) fn next_start(&self, partition: PartitionId) -> String {
+        name_in(&format!("bustle-{}", self.now), partition, self.setup.partitions)
+    }
+
     /// Asks a partition's leader to start this program, without retries.
     pub(crate) fn start_once(&mut self, partition: PartitionId, words: &str) {
         let (now, Some(leader)) = (self.now, self.leader(partition)) else { return };
         let start = StartOrchestration {
-            instance: name_in(&format!("bustle-{now}"), partition, self.setup.partitions),
+            instance: self.next_start(partition),
             execution: format!("{now:024x}{:08x}", partition.0),
             name: "program".to_owned(),
             input: Some(program::input(words)),

@@ -9,12 +9,12 @@ use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent};
 use engine::id::{EntityId, InstanceId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{
-    Command, Moment, Purge, RaiseEvent, RequestId, ResetPoint, Restart, Resume, Rewind, SignalEntity,
+    Command, Purge, RaiseEvent, RequestId, ResetPoint, Restart, Resume, Rewind, SignalEntity,
     StartOrchestration, Suspend, Terminate,
 };
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntityView, InstanceView};
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 use partition::messages::{Outcome, Query, QueryResult, Settled, Unavailable};
 use platform::fault::SimEntropy;
 
@@ -39,6 +39,14 @@ struct Client {
     call: Option<(u64, ClientOp)>,
     tries: u32,
     ended: bool,
+    ids: RequestIds,
+}
+
+/// How a client's requests are identified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RequestIds {
+    Gateway,
+    IdempotencyKeys,
 }
 
 /// The state of all simulated clients.
@@ -59,9 +67,8 @@ impl Clients {
     pub fn new(seed: u64, setup: &Setup) -> Self {
         let partitions = setup.partitions;
         let client = |script: Script| {
-            let partition = InstanceId::parse(&script.instance)
-                .map_or(PartitionId(0), |instance| instance.partition(partitions));
-            Client { script, partition, at: 0, call: None, tries: 0, ended: false }
+            let (partition, ids) = (partition_of(&script, partitions), RequestIds::Gateway);
+            Client { script, partition, at: 0, call: None, tries: 0, ended: false, ids }
         };
         let clients = scripts::draw(seed, setup).into_iter().map(client).collect();
         Self {
@@ -132,6 +139,19 @@ impl Clients {
         self.clients.iter_mut().for_each(|client| (client.at, client.tries) = (0, 0));
     }
 
+    /// A gateway's own request ids do not outlive a hub, because it does not retry in another.
+    pub(crate) fn use_idempotency_keys(&mut self) {
+        self.clients.iter_mut().for_each(|client| client.ids = RequestIds::IdempotencyKeys);
+    }
+
+    /// Every client sends its current call again, to a hub with this many partitions.
+    pub(crate) fn move_to(&mut self, partitions: u32) {
+        self.recheck(false);
+        self.clients
+            .iter_mut()
+            .for_each(|client| client.partition = partition_of(&client.script, partitions));
+    }
+
     /// Makes clients read all orchestrations again. With `purging`, every second one is purged.
     pub fn recheck(&mut self, purging: bool) {
         self.purging = purging;
@@ -169,7 +189,12 @@ impl Client {
             return (self.tries > 1).then(|| RequestId::of_start(&execution(&self.script.instance)));
         }
         let counter = u64::try_from(self.at).unwrap_or(0) + 1;
-        Some(RequestId { source: self.script.instance.clone(), counter })
+        Some(match self.ids {
+            RequestIds::Gateway => RequestId { source: self.script.instance.clone(), counter },
+            RequestIds::IdempotencyKeys => {
+                RequestId { source: format!("{}/{counter}", self.script.instance), counter: 0 }
+            }
+        })
     }
 
     fn command(&self, client_op: &ClientOp) -> Option<Command> {
@@ -179,7 +204,7 @@ impl Client {
                 execution: execution(&self.script.instance),
                 name: "program".to_owned(),
                 input: Some(program::input(&self.script.program)),
-                scheduled_start: self.script.scheduled.map(Moment::from),
+                scheduled_start: self.script.scheduled.map(StoredTimestamp::from),
                 instance,
                 request,
                 ..StartOrchestration::default()
@@ -189,12 +214,22 @@ impl Client {
                 request,
                 name: name.clone(),
                 input: Some(payload.clone()),
+                or_start: None,
+                caller: String::new(),
             }),
-            ClientOp::Suspend => Command::Suspend(Suspend { instance, request, reason: None }),
-            ClientOp::Resume => Command::Resume(Resume { instance, request, reason: None }),
-            ClientOp::Terminate => {
-                Command::Terminate(Terminate { instance, request, output: None, recursive: true })
+            ClientOp::Suspend => {
+                Command::Suspend(Suspend { instance, request, reason: None, caller: String::new() })
             }
+            ClientOp::Resume => {
+                Command::Resume(Resume { instance, request, reason: None, caller: String::new() })
+            }
+            ClientOp::Terminate => Command::Terminate(Terminate {
+                instance,
+                request,
+                output: None,
+                recursive: true,
+                caller: String::new(),
+            }),
             ClientOp::Purge => Command::Purge(Purge { instance, recursive: true, ..Purge::default() }),
             ClientOp::Signal(number) => {
                 let signaled = EntityOperationSignaled {
@@ -205,7 +240,13 @@ impl Client {
                 };
                 let kind = Some(EventKind::EntityOperationSignaled(signaled));
                 let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });
-                Command::SignalEntity(SignalEntity { entity: instance, request, event })
+                Command::SignalEntity(SignalEntity {
+                    entity: instance,
+                    request,
+                    event,
+                    is_call: false,
+                    caller: String::new(),
+                })
             }
             // No request id, so that a late retry does not get the first attempt's reply.
             ClientOp::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
@@ -218,12 +259,17 @@ impl Client {
                 execution: execution(&format!("{instance} anew")),
                 instance,
                 request,
+                caller: String::new(),
             }),
             ClientOp::ReadStatus | ClientOp::AwaitFailure | ClientOp::AwaitEnd | ClientOp::Await(_) => {
                 return None;
             }
         })
     }
+}
+
+fn partition_of(script: &Script, partitions: u32) -> PartitionId {
+    InstanceId::parse(&script.instance).map_or(PartitionId(0), |instance| instance.partition(partitions))
 }
 
 /// The status query for an instance or entity.

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::partition::command::RESET_SINCE;
 use engine::time::Timestamp;
 use platform::fault::SimEntropy;
 
@@ -106,9 +105,7 @@ pub fn draw(seed: u64, setup: &Setup) -> Vec<Script> {
     let scripts = scripts
         .map(|it| Script { known_by_execution: it.known_by_execution && setup.backup.is_none(), ..it });
     let resets = SimEntropy::new(seed ^ RESETS_SEED);
-    let has_resets = setup.seed % 5 == 3
-        && setup.backup.is_none()
-        && setup.first_cluster_version().cluster_version() >= RESET_SINCE;
+    let has_resets = setup.seed % 5 == 3 && setup.backup.is_none();
     let scripts = scripts.map(|it| if has_resets { with_resets(&resets, it) } else { it });
     scripts.chain(ledgers(seed)).collect()
 }

@@ -10,6 +10,7 @@
 //! The server's log thread decides when to sync. See `docs/internals/storage.md` for layout and durability
 //! rules.
 
+mod erase;
 mod extents;
 mod index;
 mod open;

@@ -27,7 +27,7 @@ const LONG: u64 = 6;
 /// A group's latest records in one segment. Each carries the sequence number of its append, because if a
 /// later record is corrupt, the one found here is the superseded version.
 #[derive(Debug, Default)]
-pub(super) struct Holding {
+pub(super) struct SegmentRecords {
     state: Option<(u64, Bytes)>,
     entries: BTreeMap<u64, (u64, Bytes)>,
 }
@@ -67,7 +67,8 @@ impl Wal {
     fn recycle_beyond(&mut self, long: u64, reserved: u64) -> Result<(), Error> {
         while self.oldest < self.segment()?.ordinal && !self.index.is_damaged() {
             let (groups, bytes) = self.index.live(self.oldest);
-            if !self.is_worthwhile(bytes, long)? {
+            let is_erased = self.oldest < self.erase_before;
+            if !is_erased && !self.is_worthwhile(bytes, long)? {
                 return Ok(());
             }
             // A record that cannot be read back intact pins the segment until its group rewrites it.
@@ -83,7 +84,7 @@ impl Wal {
             self.put(&append)?;
             self.usage.carried_bytes += needed;
             self.sync()?;
-            let retired = segment::retire(&*self.disk, &self.dir, self.oldest);
+            let retired = segment::retire(&*self.disk, &self.dir, self.oldest, is_erased);
             self.fatal("retire a segment", retired)?;
             self.extents.remove(self.oldest);
             self.oldest += 1;
@@ -129,9 +130,9 @@ impl Wal {
         &self,
         groups: &BTreeSet<GroupKey>,
         ordinal: u64,
-    ) -> Result<BTreeMap<GroupKey, Holding>, Error> {
+    ) -> Result<BTreeMap<GroupKey, SegmentRecords>, Error> {
         let file = segment::open(&*self.disk, &self.dir, ordinal, Mode::Read)?;
-        let mut holdings: BTreeMap<GroupKey, Holding> = BTreeMap::new();
+        let mut holdings: BTreeMap<GroupKey, SegmentRecords> = BTreeMap::new();
         let mut collect = |range: Range<u64>| -> Result<(), Error> {
             let (offset, bytes) = (range.start, segment::read_range(&file, range)?);
             for whole in appends(&scan(&bytes, ordinal)) {
@@ -180,7 +181,7 @@ fn appends(frames: &[Found]) -> Vec<Vec<Found>> {
     whole
 }
 
-impl Holding {
+impl SegmentRecords {
     fn take(&mut self, fact: Option<Fact>, sequence: u64) {
         let dated = |bytes| (sequence, bytes);
         match fact {
@@ -201,7 +202,7 @@ impl Holding {
 }
 
 /// A group's live records in segment `ordinal`; `None` if the segment has lost any.
-pub(super) fn carried(group: &Group, mut holding: Holding, ordinal: u64) -> Option<Carried> {
+pub(super) fn carried(group: &Group, mut holding: SegmentRecords, ordinal: u64) -> Option<Carried> {
     let written_since = |since: u64, (sequence, bytes): (u64, Bytes)| {
         (sequence >= since || mutants::active("replaced-record-carried-forward")).then_some(bytes)
     };

@@ -161,10 +161,10 @@ impl Spare {
     }
 }
 
-/// Removes an obsolete segment from the log. It becomes the spare if there is none.
-pub(super) fn retire(disk: &dyn Disk, dir: &Path, ordinal: u64) -> Result<(), Error> {
+/// Removes an obsolete segment from the log. It becomes the spare if there is none, unless it is erased.
+pub(super) fn retire(disk: &dyn Disk, dir: &Path, ordinal: u64, is_erased: bool) -> Result<(), Error> {
     let (path, spare) = (path(dir, ordinal), spare_path(dir));
-    if disk.exists(&spare).map_err(Error::io("look for", &spare))? {
+    if is_erased || disk.exists(&spare).map_err(Error::io("look for", &spare))? {
         disk.remove(&path).map_err(Error::io("remove", &path))?;
     } else {
         disk.rename(&path, &spare).map_err(Error::io("rename", &path))?;

@@ -31,9 +31,11 @@ pub struct Wal {
     _lock: Box<dyn Lock>,
     /// The active segment; `None` only during opening.
     pub(super) current: Option<Segment>,
-    spare: Option<Spare>,
+    pub(super) spare: Option<Spare>,
     /// Ordinal of the oldest segment on disk.
     pub(super) oldest: u64,
+    /// Segments before this ordinal may hold erased data, so they are deleted instead of reused.
+    pub(super) erase_before: u64,
     pub(super) index: Index,
     pub(super) extents: Extents,
     /// Summary of the groups that the latest append touched.
@@ -222,6 +224,7 @@ impl Wal {
             current: None,
             spare: None,
             oldest: 1,
+            erase_before: 0,
             index: Index::default(),
             extents: Extents::default(),
             previous: None,
@@ -327,7 +330,7 @@ impl Wal {
     }
 
     /// Syncs this segment and starts the next, with space for `needed` bytes.
-    fn roll(&mut self, needed: u64) -> Result<(), Error> {
+    pub(super) fn roll(&mut self, needed: u64) -> Result<(), Error> {
         match self.try_roll(needed) {
             Err(Error::Full { .. }) => self.make_room().and_then(|()| self.try_roll(needed)),
             rolled => rolled,

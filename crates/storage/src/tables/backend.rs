@@ -13,11 +13,15 @@ use platform::File;
 use platform::disk::is_device_error;
 use redb::BackendError;
 
+use super::write_back::WriteBack;
+
 /// An open file for redb. Clones share the file.
 #[derive(Clone)]
 pub(super) struct Backend {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
+    /// Lost with this handle, as in a crash.
+    unwritten: Arc<WriteBack>,
     pub(super) syncs: Arc<AtomicU64>,
     /// The file has a temporary name that is never read after a crash, so write order does not matter.
     is_draft: Arc<AtomicBool>,
@@ -38,6 +42,7 @@ impl Backend {
         Self {
             path,
             file,
+            unwritten: Arc::default(),
             syncs,
             is_draft,
             is_disposable: false,
@@ -56,7 +61,7 @@ impl Backend {
     /// A valid handle with which redb can reopen the file.
     pub(super) fn again(&self) -> Self {
         let made_at = *self.invalidations.read().unwrap_or_else(PoisonError::into_inner);
-        Self { made_at, ..self.clone() }
+        Self { made_at, unwritten: Arc::default(), ..self.clone() }
     }
 
     /// Invalidates current users of the file, whose pages are about to be reused.
@@ -91,7 +96,7 @@ impl redb::StorageBackend for Backend {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let _in_use = self.in_use()?;
-        self.file.read_at(out, offset).map_err(|error| {
+        self.unwritten.read(&*self.file, out, offset).map_err(|error| {
             if error.kind() == io::ErrorKind::UnexpectedEof {
                 let why = format!("the file ends before byte {}", offset.saturating_add(len_u64(out.len())));
                 io::Error::new(io::ErrorKind::UnexpectedEof, why)
@@ -108,10 +113,14 @@ impl redb::StorageBackend for Backend {
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let _in_use = self.in_use()?;
+        if len < self.file.len()? {
+            self.unwritten.flush(&*self.file)?;
+        }
         Ok(self.file.set_len(len)?)
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
+        self.in_use().and_then(|_in_use| self.unwritten.flush(&*self.file))?;
         if self.is_draft.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -125,7 +134,7 @@ impl redb::StorageBackend for Backend {
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let _in_use = self.in_use()?;
-        Ok(self.file.write_at(data, offset)?)
+        Ok(self.unwritten.write(&*self.file, data, offset)?)
     }
 }
 

@@ -17,7 +17,8 @@ use redb::{
 };
 
 use super::backend::Backend;
-use super::row::{self, TableMeta};
+use super::pieces::{self, RowEncoder};
+use super::row::{self, Stored, TableMeta};
 use super::writer::RowWriter;
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
@@ -40,7 +41,7 @@ pub struct Tables {
     /// Held by a store or scrub step until its outcome is handled.
     storing: Mutex<()>,
     pub(super) backend: Backend,
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     pub(super) path: PathBuf,
     pub(super) options: Options,
     /// The fatal error, and whether it was corruption. Invariant: once set, nothing is read or written.
@@ -78,8 +79,8 @@ impl Tables {
         directory::sync(&*disk, dir)?;
         let tables = open(disk, path.to_owned(), options, Mode::ReadWrite)?;
         let facts = tables.facts()?;
-        if facts.format != row::FORMAT {
-            let (found, known) = (facts.format.to_string(), row::FORMAT.to_string());
+        if !(row::FORMAT..=row::FORMAT_WITH_PIECES).contains(&facts.format) {
+            let (found, known) = (facts.format.to_string(), row::FORMAT_WITH_PIECES.to_string());
             return Err(Error::Format { path: path.to_owned(), found, known });
         }
         if !facts.name.is_empty() && facts.name != name_of(path) {
@@ -89,12 +90,21 @@ impl Tables {
         Ok(tables)
     }
 
+    /// Lets later stores split long rows to fit pages. Release 0.2.0 cannot open such a file.
+    pub fn allow_split_rows(&self) {
+        self.options.splits_rows.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn splits_rows(&self) -> bool {
+        self.options.splits_rows.load(Ordering::Relaxed)
+    }
+
     /// Returns a key's value after verifying its checksum.
     ///
     /// On a miss both neighbours are verified: one may be this row with a corrupt key, or may have
     /// misdirected the search.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.read(|transaction| value_of(&transaction.open_table(ROWS)?, key))
+        self.read(|transaction| value_of(transaction, &transaction.open_table(ROWS)?, key))
     }
 
     /// [`Tables::get`] of each key, in their order. All are read in one transaction.
@@ -104,7 +114,7 @@ impl Tables {
         }
         self.read(|transaction| {
             let rows = transaction.open_table(ROWS)?;
-            keys.iter().map(|key| value_of(&rows, key)).collect()
+            keys.iter().map(|key| value_of(transaction, &rows, key)).collect()
         })
     }
 
@@ -113,25 +123,7 @@ impl Tables {
         if from >= to {
             return Ok(Vec::new());
         }
-        self.read(|transaction| {
-            let rows = transaction.open_table(ROWS)?;
-            let mut found: Vec<(Bytes, Bytes)> = Vec::new();
-            check_before(&rows, from)?;
-            for row in rows.range(from..)?.take(limit) {
-                let (key, stored) = row?;
-                let key = key.value();
-                in_order(found.last().map(|(last, _)| &last[..]), key)?;
-                let (_, value) = verified(key, stored.value())?;
-                if key < from {
-                    return Err(TableError::Corrupt(Some(key.to_vec()), "the key is misplaced".to_owned()));
-                }
-                if key >= to {
-                    break;
-                }
-                found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            }
-            Ok(found)
-        })
+        self.read(|transaction| scan(transaction, from, to, limit))
     }
 
     /// Writes a batch as one transaction. `Full` changes nothing and may be retried; any other error poisons the
@@ -267,8 +259,11 @@ impl Tables {
                 let (key, stored) = row?;
                 let (key, stored) = (key.value(), stored.value());
                 report.items += 1;
-                report.bytes += len_u64(key.len() + stored.len());
-                match in_order(last.as_deref(), key).and_then(|()| verified(key, stored)) {
+                let read =
+                    in_order(last.as_deref(), key).and_then(|()| pieces::read(transaction, key, stored));
+                let bytes = read.as_ref().map_or(key.len() + stored.len(), |it| row::weight(key, it.1.len()));
+                report.bytes += len_u64(bytes);
+                match read {
                     Ok((checksum, _)) => seen.add(checksum),
                     Err(error) => report.damage.push(self.error(error).to_string()),
                 }
@@ -295,7 +290,7 @@ impl Tables {
             let transaction = database.begin_read()?;
             let rows = transaction.open_table(ROWS)?;
             read_table_meta(&transaction.open_table(FACTS)?)?;
-            check_from(&rows, from, bytes_max)
+            check_from(&transaction, &rows, from, bytes_max)
         };
         self.guarded(|| {
             let outcome = catch_unwind(AssertUnwindSafe(read))
@@ -323,8 +318,10 @@ impl Tables {
         {
             let mut facts_table = transaction.open_table(FACTS)?;
             let mut facts = read_table_meta(&facts_table)?;
-            RowWriter::new(transaction.open_table(ROWS)?, &mut facts).write(&batch.writes)?;
-            (facts.format, facts.name) = (row::FORMAT, name_of(&self.path));
+            let mut encoder = RowEncoder::new(&mut facts, self.splits_rows());
+            RowWriter::new(transaction.open_table(ROWS)?, &mut encoder).write(&batch.writes)?;
+            encoder.finish(&transaction)?;
+            facts.name = name_of(&self.path);
             facts.index = batch.applied.index;
             facts.term = batch.applied.term;
             facts.meta = batch.applied.meta.clone();
@@ -469,13 +466,14 @@ pub(super) fn read_table_meta(
     TableMeta::parse(stored.value()).map_err(corrupt)
 }
 
-/// Verifies a stored value and splits it into checksum and data.
-pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), TableError> {
+/// Verifies a row without its pieces, and returns its checksum and data.
+pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, Stored<'a>), TableError> {
     row::unwrap(key, stored).map_err(|why| TableError::Corrupt(Some(key.to_vec()), why))
 }
 
 /// See [`Tables::get`].
-fn value_of(
+pub(super) fn value_of(
+    transaction: &ReadTransaction,
     rows: &ReadOnlyTable<&'static [u8], &'static [u8]>,
     key: &[u8],
 ) -> Result<Option<Bytes>, TableError> {
@@ -487,8 +485,8 @@ fn value_of(
         }
         return Ok(None);
     };
-    let (_, value) = verified(key, stored.value())?;
-    Ok(Some(Bytes::copy_from_slice(value)))
+    let (_, value) = pieces::read(transaction, key, stored.value())?;
+    Ok(Some(value.into_owned().into()))
 }
 
 /// Verifies the checksum and order of the row before `key`, since redb validates nothing during a search.
@@ -498,8 +496,38 @@ fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) 
     verified(before.value(), stored.value()).map(drop)
 }
 
+/// See [`Tables::scan`].
+pub(super) fn scan(
+    transaction: &ReadTransaction,
+    from: &[u8],
+    to: &[u8],
+    limit: usize,
+) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+    let rows = transaction.open_table(ROWS)?;
+    let mut found: Vec<(Bytes, Bytes)> = Vec::new();
+    check_before(&rows, from)?;
+    for row in rows.range(from..)?.take(limit) {
+        let (key, stored) = row?;
+        let key = key.value();
+        in_order(found.last().map(|(last, _)| &last[..]), key)?;
+        if key < from || key >= to {
+            verified(key, stored.value())?;
+        }
+        if key < from {
+            return Err(TableError::Corrupt(Some(key.to_vec()), "the key is misplaced".to_owned()));
+        }
+        if key >= to {
+            break;
+        }
+        let (_, value) = pieces::read(transaction, key, stored.value())?;
+        found.push((Bytes::copy_from_slice(key), value.into_owned().into()));
+    }
+    Ok(found)
+}
+
 /// See [`Tables::scrub_from`].
 fn check_from(
+    transaction: &ReadTransaction,
     rows: &ReadOnlyTable<&'static [u8], &'static [u8]>,
     from: &[u8],
     bytes_max: usize,
@@ -515,8 +543,7 @@ fn check_from(
         if key < next.as_slice() {
             return Err(TableError::Corrupt(Some(key.to_vec()), "the key is misplaced".to_owned()));
         }
-        verified(key, stored)?;
-        bytes += key.len() + stored.len();
+        bytes += row::weight(key, pieces::read(transaction, key, stored)?.1.len());
         // The smallest key after this one.
         next.clear();
         next.extend_from_slice(key);

@@ -4,16 +4,22 @@
 //! replayed from the log.
 
 mod backend;
-mod coalescing;
 mod file;
+mod pieces;
+mod rewrite;
 mod row;
 mod shrink;
 pub mod snapshot;
+mod write_back;
 mod writer;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 
 pub use file::Tables;
+pub use rewrite::Rewritten;
 
 /// Settings of one table file.
 #[derive(Debug, Clone)]
@@ -26,6 +32,8 @@ pub struct Options {
     pub free_bytes_min: u64,
     /// Files below this size are never shrunk.
     pub shrink_bytes_min: u64,
+    /// See [`Tables::allow_split_rows`]. Clones share it, so it covers a replica's snapshots too.
+    pub splits_rows: Arc<AtomicBool>,
 }
 
 impl Default for Options {
@@ -35,6 +43,7 @@ impl Default for Options {
             verify_bytes_max: 32 << 20,
             free_bytes_min: 1 << 20,
             shrink_bytes_min: 16 << 20,
+            splits_rows: Arc::default(),
         }
     }
 }

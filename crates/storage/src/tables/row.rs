@@ -1,7 +1,10 @@
-//! On-disk format of rows and table metadata (`TableMeta`), version 1.
+//! On-disk format of rows and table metadata (`TableMeta`), versions 1 and 2.
 //!
 //! A value is stored as `CRC32C (4 bytes, little endian) · value`. The checksum covers the key's length, the
 //! key and the value. The metadata is a protobuf message stored the same way.
+//!
+//! Version 2 adds split rows (`pieces`). Such a row's checksum is inverted. Its data is the checksum and the length of
+//! the whole value (4 bytes each), the number of pieces (1 byte), and the end of the value.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,8 +14,44 @@ use crate::checksum::crc32c;
 
 /// Key of the only row in the metadata table.
 pub(super) const FACTS_KEY: &[u8] = b"facts";
-/// The format that this program writes.
+/// The format of a new file.
 pub(super) const FORMAT: u32 = 1;
+/// The format of a file that has had a split row.
+pub(super) const FORMAT_WITH_PIECES: u32 = 2;
+const CHECKSUM_BYTES: usize = 4;
+/// Bytes of a split row before the end of its value.
+pub(super) const SPLIT_HEAD_BYTES: usize = 3 * CHECKSUM_BYTES + 1;
+
+/// The data of a row.
+pub(super) enum Stored<'a> {
+    Whole(&'a [u8]),
+    Split(Split<'a>),
+}
+
+/// A row whose value starts in its pieces.
+pub(super) struct Split<'a> {
+    pub(super) value_bytes: usize,
+    pub(super) pieces: u8,
+    pub(super) rest: &'a [u8],
+}
+
+impl Stored<'_> {
+    pub(super) fn value_bytes(&self) -> usize {
+        match self {
+            Self::Whole(value) => value.len(),
+            Self::Split(split) => split.value_bytes,
+        }
+    }
+
+    pub(super) fn pieces(&self) -> u8 {
+        if let Self::Split(split) = self { split.pieces } else { 0 }
+    }
+}
+
+/// What a row adds to [`TableMeta::bytes`].
+pub(super) fn weight(key: &[u8], value_bytes: usize) -> usize {
+    key.len() + CHECKSUM_BYTES + value_bytes
+}
 
 /// A table's metadata. Field numbers are never reused.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -52,7 +91,9 @@ impl TableMeta {
     }
 
     pub(super) fn parse(stored: &[u8]) -> Result<Self, String> {
-        let (_, bytes) = unwrap(FACTS_KEY, stored)?;
+        let (_, Stored::Whole(bytes)) = unwrap(FACTS_KEY, stored)? else {
+            return Err("the table's metadata is split".to_owned());
+        };
         Self::decode(bytes).map_err(|error| error.to_string())
     }
 
@@ -78,7 +119,7 @@ impl TableMeta {
     }
 }
 
-fn checksum(key: &[u8], value: &[u8]) -> u32 {
+pub(super) fn checksum(key: &[u8], value: &[u8]) -> u32 {
     let key_len = u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes();
     crc32c(&[&key_len, key, value])
 }
@@ -92,15 +133,41 @@ pub(super) fn wrap(key: &[u8], value: &[u8], stored: &mut Vec<u8>) -> u32 {
     checksum
 }
 
-/// Verifies a stored value, and returns its checksum and data.
-pub(super) fn unwrap<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), String> {
-    let Some((head, value)) = stored.split_first_chunk::<4>() else {
+/// Like [`wrap`] for a value whose first `taken` bytes are in pieces.
+pub(super) fn wrap_split(
+    key: &[u8],
+    value: &[u8],
+    (pieces, taken): (u8, usize),
+    stored: &mut Vec<u8>,
+) -> u32 {
+    let (whole, length) = (checksum(key, value), u32::try_from(value.len()).unwrap_or(u32::MAX));
+    stored.clear();
+    stored.extend([0, whole, length].map(u32::to_le_bytes).as_flattened());
+    stored.push(pieces);
+    stored.extend_from_slice(&value[taken..]);
+    let (head, data) = stored.split_at_mut(CHECKSUM_BYTES);
+    head.copy_from_slice(&(!checksum(key, data)).to_le_bytes());
+    whole
+}
+
+/// Verifies a row without its pieces, and returns the checksum of its value and its data.
+pub(super) fn unwrap<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, Stored<'a>), String> {
+    let Some((head, data)) = stored.split_first_chunk::<CHECKSUM_BYTES>() else {
         return Err(format!("a value of {} bytes is shorter than its checksum", stored.len()));
     };
-    let (written, found) = (u32::from_le_bytes(*head), checksum(key, value));
+    let (written, found) = (u32::from_le_bytes(*head), checksum(key, data));
     if written == found {
-        Ok((written, value))
-    } else {
-        Err(format!("stored checksum is {written:08x}, computed {found:08x}"))
+        return Ok((written, Stored::Whole(data)));
     }
+    let split = || {
+        let (whole, rest) = data.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (pieces, rest) = rest.split_first()?;
+        let split = Split { value_bytes: u32::from_le_bytes(*length) as usize, pieces: *pieces, rest };
+        Some((u32::from_le_bytes(*whole), Stored::Split(split)))
+    };
+    (written == !found)
+        .then(split)
+        .flatten()
+        .ok_or_else(|| format!("stored checksum is {written:08x}, computed {found:08x}"))
 }

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use platform::{Disk, File};
-use redb::{Database, OwnedRange, ReadableDatabase as _};
+use platform::Disk;
+use redb::{Database, OwnedRange, ReadTransaction, ReadableDatabase as _};
 
-use super::coalescing::{CoalescingFile, LONG_BYTES};
-use super::file::{FACTS, ROWS, TableError, Tables, in_order, read_table_meta, verified};
+use super::file::{FACTS, ROWS, TableError, Tables, in_order, read_table_meta, scan, value_of};
+use super::pieces::{self, RowEncoder};
 use super::row::{self, TableMeta};
+use super::write_back::LONG_BYTES;
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
 use crate::error::Error;
@@ -36,10 +37,12 @@ const SHARED_BYTES: usize = 32 << 10;
 pub struct Rows {
     /// The unread rows; `None` for a position-only snapshot.
     rest: Option<OwnedRange<&'static [u8], &'static [u8]>>,
-    /// Declared after `rest`, so that the file is not closed before the read transaction ends.
+    /// Reads the pieces of split rows.
+    transaction: ReadTransaction,
+    /// Declared after those, so that the file is not closed before the read transaction ends.
     open: Arc<Database>,
     /// Declared after `open`, so that the last owner of the tables is the one that closes the file.
-    tables: Arc<Tables>,
+    pub(super) tables: Arc<Tables>,
     facts: TableMeta,
     /// Totals of the rows read so far.
     read: TableMeta,
@@ -54,13 +57,21 @@ impl fmt::Debug for Rows {
 impl Rows {
     /// Captures the current rows. Later stores do not affect them.
     pub fn of(tables: &Arc<Tables>) -> Result<Self, Error> {
-        let (open, rest, facts) = tables.guarded(|| {
+        let (open, rest, facts, transaction) = tables.guarded(|| {
             let open = tables.database()?;
             let transaction = open.begin_read()?;
             let facts = read_table_meta(&transaction.open_table(FACTS)?)?;
-            Ok((open, transaction.open_table(ROWS)?.range_owned(..)?, facts))
+            let rest = transaction.open_table(ROWS)?.range_owned(..)?;
+            Ok((open, rest, facts, transaction))
         })?;
-        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), open, facts, read: TableMeta::default() })
+        Ok(Self {
+            tables: Arc::clone(tables),
+            rest: Some(rest),
+            transaction,
+            open,
+            facts,
+            read: TableMeta::default(),
+        })
     }
 
     /// Keeps only the log position, for a witness.
@@ -89,6 +100,16 @@ impl Rows {
         self.read.digest
     }
 
+    /// [`Tables::get`] at this point.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.tables.guarded(|| value_of(&self.transaction, &self.transaction.open_table(ROWS)?, key))
+    }
+
+    /// [`Tables::scan`] at this point. `from` must precede `to`.
+    pub fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        self.tables.guarded(|| scan(&self.transaction, from, to, limit))
+    }
+
     /// The next rows in key order, of about this many bytes and at least one; none at the end.
     pub fn page(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let Some(rest) = &mut self.rest else { return Ok(Vec::new()) };
@@ -106,10 +127,10 @@ impl Rows {
                 let (key, stored) = row?;
                 let key = keep(key.value());
                 in_order(page.last().map(|(last, _): &(Bytes, Bytes)| &last[..]), &key)?;
-                let (checksum, value) = verified(&key, stored.value())?;
+                let (checksum, value) = pieces::read(&self.transaction, &key, stored.value())?;
                 self.read.add(checksum);
                 bytes += key.len() + value.len();
-                page.push((key, keep(value)));
+                page.push((key, keep(&value)));
                 if bytes >= bytes_max {
                     break;
                 }
@@ -132,8 +153,8 @@ impl Rows {
 #[derive(Debug)]
 pub struct SnapshotWriter {
     tables: Tables,
-    /// Path, options and file with which the finished tables are opened.
-    whole: (PathBuf, Options, Arc<dyn File>),
+    /// Path and options with which the finished tables are opened.
+    whole: (PathBuf, Options),
     /// Buffered rows and their total size.
     gathered: Vec<(Bytes, Bytes)>,
     gathered_bytes: usize,
@@ -141,8 +162,7 @@ pub struct SnapshotWriter {
 
 /// Bytes per snapshot sync. A WAL commit may have to wait behind this much I/O.
 const SYNC_BYTES: usize = 896 << 10;
-/// Page cache size during the build. Pages of a transaction that do not fit are written, read back for their
-/// checksums and written again.
+/// Page cache size during the build. Pages of a transaction that do not fit are copied out and back.
 const CACHE_BYTES: usize = 8 * SYNC_BYTES;
 
 impl SnapshotWriter {
@@ -151,11 +171,9 @@ impl SnapshotWriter {
         discard(&*disk, path)?;
         let mut tables =
             Tables::open(disk, &beside(path), Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
-        let file = Arc::clone(&tables.backend.file);
-        tables.backend.file = Arc::new(CoalescingFile::new(Arc::clone(&file)));
         tables.backend.is_disposable = true;
         tables.give_up();
-        Ok(Self { tables, whole: (path.to_owned(), options, file), gathered: Vec::new(), gathered_bytes: 0 })
+        Ok(Self { tables, whole: (path.to_owned(), options), gathered: Vec::new(), gathered_bytes: 0 })
     }
 
     /// Appends rows, which must continue in key order. After an error, discard the snapshot.
@@ -163,6 +181,14 @@ impl SnapshotWriter {
         self.gathered_bytes += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         self.gathered.extend(rows);
         if self.gathered_bytes < SYNC_BYTES { Ok(()) } else { self.write() }
+    }
+
+    /// Appends all unread rows of a local file.
+    pub fn put_all(&mut self, rows: &mut Rows) -> Result<(), Error> {
+        while let Some(page) = Some(rows.page(SYNC_BYTES)?).filter(|page| !page.is_empty()) {
+            self.put(page)?;
+        }
+        Ok(())
     }
 
     /// Compares the rows with the sender's [`Rows::digest_so_far`]. Skipped while rows are buffered, since
@@ -177,7 +203,7 @@ impl SnapshotWriter {
 
     fn write(&mut self) -> Result<(), Error> {
         self.tables.check_free_space(std::mem::take(&mut self.gathered_bytes))?;
-        self.tables.guarded(|| append(&*self.tables.database()?, &self.gathered))?;
+        self.tables.guarded(|| append(&self.tables, &self.gathered))?;
         self.gathered.clear();
         Ok(())
     }
@@ -192,7 +218,7 @@ impl SnapshotWriter {
             return Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why });
         }
         self.tables.store(Batch { writes: Vec::new(), applied }, Durability::Checkpoint)?;
-        (self.tables.path, self.tables.options, self.tables.backend.file) = self.whole;
+        (self.tables.path, self.tables.options) = self.whole;
         self.tables.backend.is_disposable = false;
         // Reopen the file to release the large cache.
         self.tables.give_up();
@@ -203,25 +229,27 @@ impl SnapshotWriter {
 
 /// Appends rows page by page, with one sync. Unlike a checkpoint it writes no quick-repair data, since a
 /// partial snapshot is discarded after a crash.
-fn append(database: &Database, rows: &[(Bytes, Bytes)]) -> Result<(), TableError> {
+fn append(tables: &Tables, rows: &[(Bytes, Bytes)]) -> Result<(), TableError> {
+    let database = tables.database()?;
     let transaction = database.begin_write()?;
     {
         let (mut facts_table, mut table) = (transaction.open_table(FACTS)?, transaction.open_table(ROWS)?);
-        let (mut facts, mut stored) = (read_table_meta(&facts_table)?, Vec::new());
+        let mut facts = read_table_meta(&facts_table)?;
+        let mut encoder = RowEncoder::new(&mut facts, tables.splits_rows());
         let mut end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
         for (key, value) in rows {
-            facts.add(row::wrap(key, value, &mut stored));
-            facts.weigh(0, key.len() + stored.len());
+            let stored = encoder.add(key, value);
             if stored.len() < LONG_BYTES {
-                end.insert_before(&key[..], &stored[..])?;
+                end.insert_before(&key[..], stored)?;
             } else {
                 // A cursor would copy it once more.
                 end.close()?;
-                table.insert(&key[..], &stored[..])?;
+                table.insert(&key[..], stored)?;
                 end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
             }
         }
         end.close()?;
+        encoder.finish(&transaction)?;
         facts_table.insert(row::FACTS_KEY, &facts.wrapped()[..])?;
     }
     Ok(transaction.commit()?)

@@ -9,31 +9,30 @@ use std::ops::{Bound, Range};
 use bytes::Bytes;
 use redb::{ReadableTable as _, Table};
 
-use super::file::{TableError, verified};
-use super::row::{self, TableMeta};
+use super::file::TableError;
+use super::pieces::{PAGE_BYTES, RowEncoder};
 
-/// redb's page size. Shorter runs and larger rows gain nothing from packing.
-const PAGE_BYTES: usize = 4096;
 /// A row's checksum and its two offsets in the page.
 const ROW_OVERHEAD_BYTES: usize = 12;
 
 /// A key and its new value; no value removes the row.
 type Write = (Bytes, Option<Bytes>);
 
-/// Changes rows within one transaction and keeps the table's totals up to date.
-pub(super) struct RowWriter<'a> {
+/// Changes rows within one transaction.
+pub(super) struct RowWriter<'a, 'b> {
     rows: Table<'a, &'static [u8], &'static [u8]>,
-    facts: &'a mut TableMeta,
-    /// Reused for the stored form of each value.
-    stored: Vec<u8>,
+    encoder: &'a mut RowEncoder<'b>,
 }
 
-impl<'a> RowWriter<'a> {
-    pub(super) fn new(rows: Table<'a, &'static [u8], &'static [u8]>, facts: &'a mut TableMeta) -> Self {
-        Self { rows, facts, stored: Vec::new() }
+impl<'a, 'b> RowWriter<'a, 'b> {
+    pub(super) fn new(
+        rows: Table<'a, &'static [u8], &'static [u8]>,
+        encoder: &'a mut RowEncoder<'b>,
+    ) -> Self {
+        Self { rows, encoder }
     }
 
-    /// Applies the writes in order. Only ascending keys are packed.
+    /// Applies the writes in order. Only ascending keys are packed, and rows of a page or more gain nothing.
     pub(super) fn write(&mut self, writes: &[Write]) -> Result<(), TableError> {
         let is_small = |write: &Write| size(write) < PAGE_BYTES;
         writes
@@ -73,8 +72,7 @@ impl<'a> RowWriter<'a> {
             let position = |key: &[u8]| writes[..start].binary_search_by(|write| write.0[..].cmp(key)).ok();
             let Some(found) = cursor.peek_prev()?.and_then(|(key, _)| position(key.value())) else { break };
             if let Some((key, old)) = cursor.remove_prev()? {
-                self.facts.subtract(verified(key.value(), old.value())?.0);
-                self.facts.weigh(key.value().len() + old.value().len(), 0);
+                self.encoder.subtract(key.value(), old.value(), false)?;
             }
             start = found;
         }
@@ -104,9 +102,7 @@ impl<'a> RowWriter<'a> {
         let mut cursor = self.rows.lower_bound_mut(Bound::Included(&run[0].0[..]))?;
         for (key, value) in run {
             let Some(value) = value else { continue };
-            self.facts.add(row::wrap(key, value, &mut self.stored));
-            self.facts.weigh(0, key.len() + self.stored.len());
-            cursor.insert_before(&key[..], &self.stored[..])?;
+            cursor.insert_before(&key[..], self.encoder.add(key, value))?;
         }
         Ok(cursor.close()?)
     }
@@ -114,18 +110,12 @@ impl<'a> RowWriter<'a> {
     fn write_each(&mut self, writes: &[Write]) -> Result<(), TableError> {
         for (key, value) in writes {
             let old = match value {
-                Some(value) => {
-                    self.facts.add(row::wrap(key, value, &mut self.stored));
-                    self.rows.insert(&key[..], &self.stored[..])?
-                }
+                Some(value) => self.rows.insert(&key[..], self.encoder.add(key, value))?,
                 None => self.rows.remove(&key[..])?,
             };
-            let mut before = 0;
             if let Some(old) = old {
-                self.facts.subtract(verified(key, old.value())?.0);
-                before = key.len() + old.value().len();
+                self.encoder.subtract(key, old.value(), value.is_some())?;
             }
-            self.facts.weigh(before, value.as_ref().map_or(0, |_| key.len() + self.stored.len()));
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ pub fn suite(disk: &Arc<dyn Disk>, dir: &Path) {
     a_second_process_is_refused_by_name(disk, &dir.join("busy"));
     a_closed_log_says_that_it_was_clean(disk, &dir.join("clean"));
     a_directory_of_another_version_is_refused(disk, &dir.join("version"));
-    an_edition_stays_noted_and_a_later_one_is_refused(disk, &dir.join("edition"));
+    a_cluster_version_stays_noted_and_a_later_one_is_refused(disk, &dir.join("edition"));
 }
 
 /// Opens a log with small segments.
@@ -120,7 +120,7 @@ fn a_closed_log_says_that_it_was_clean(disk: &Arc<dyn Disk>, dir: &Path) {
     assert!(!found.was_clean, "a log written to since is not");
 }
 
-fn an_edition_stays_noted_and_a_later_one_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {
+fn a_cluster_version_stays_noted_and_a_later_one_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {
     let noted = |known| crate::log::check_cluster_version(&**disk, dir, known);
     drop(open(disk, dir));
     assert_eq!(noted(4).ok(), Some(0), "a new log needs no cluster version");

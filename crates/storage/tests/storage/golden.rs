@@ -159,6 +159,23 @@ fn table_version_1_golden_file_is_readable() {
 }
 
 #[test]
+fn table_version_2_golden_file_is_readable() {
+    let (path, long) = (Path::new("/tables/1.redb"), "0123456789".repeat(1_300));
+    let open =
+        |disk: &SimDisk| Tables::open(Arc::new(disk.clone()), path, storage::tables::Options::default());
+    let disk = SimDisk::new(1);
+    let tables = open(&disk).unwrap();
+    tables.allow_split_rows();
+    tables.store(batch(42, &[("a", Some(&long)), ("b", Some("2"))]), Durability::Checkpoint).unwrap();
+    drop(tables);
+    let kept = SimDisk::new(2);
+    put(&kept, path, &read("../v2/table.bin", TABLE_LEN, &disk.contents(path).unwrap()));
+    let tables = open(&kept).unwrap();
+    assert_eq!(tables.scan(b"", b"~", 9).unwrap(), [("a".into(), long.into()), ("b".into(), "2".into())]);
+    assert_eq!(tables.scrub().unwrap().damage, Vec::<String>::new());
+}
+
+#[test]
 fn bit_flip_in_the_table_version_is_reported_as_corruption() {
     let (disk, path) = (SimDisk::new(3), Path::new("/tables/1.redb"));
     let open = || Tables::open(Arc::new(disk.clone()), path, storage::tables::Options::default());

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "tests: a failure is a failed test")]
 
 mod contract;
+mod erasure;
 mod golden;
 mod log_crash;
 mod log_fault;
@@ -16,5 +17,6 @@ mod mutants;
 mod sparse;
 mod tables_copy;
 mod tables_packing;
+mod tables_pieces;
 mod tables_rot;
 mod tables_shrink;

@@ -89,16 +89,18 @@ fn a_run_that_meets_a_full_disk_can_be_stored_again() {
         let tables = Tables::open(Arc::new(disk.clone()), Path::new(PATH), options).unwrap();
         store(&tables, puts([0, 999].into_iter())).unwrap();
         disk.fill_after(write);
-        // redb itself retries a write that only served to free its cache for a read.
         if let Err(error) = store(&tables, puts(1..400)) {
             assert!(matches!(error, Error::Full { .. }), "write {write}: {error}");
             assert_eq!(tables.scrub().unwrap().items, 2, "write {write}");
             store(&tables, puts(1..400)).unwrap();
             refused += 1;
+        } else if disk.is_about_to_fill() {
+            // Each write of the store has had its turn.
+            return assert!(refused == write && refused >= 3, "only {refused} stores were refused");
         }
         disk.restart(Restart::PowerCut);
         let report = open(&disk).unwrap().scrub().unwrap();
         assert_eq!((report.items, report.damage), (401, Vec::new()), "write {write}");
     }
-    assert!(refused > 15, "only {refused} stores were refused");
+    panic!("a store of 400 adjacent rows takes 30 writes");
 }

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
+use super::tools::Tool;
 use crate::process::{Program, cargo, program};
 use crate::repository::{in_target, root};
 
 /// The name under which [`programs`] links the executable of the black-box tests.
 pub(super) const BLACKBOX: &str = "blackbox-tests";
-const PROGRAMS: &[&str] = &["--bin=outlast", "--bin=sim", "--test=it", "--examples"];
+pub(super) const PROGRAMS: &[&str] = &["--bin=outlast", "--bin=sim", "--test=it", "--examples"];
 
 /// Prepares a cargo command for all crates. Without the binary's crate, features would change and dependencies would be
 /// compiled again.
@@ -20,6 +21,7 @@ pub(crate) fn workspace(command: &str) -> Program {
 
 /// Makes a cargo command compile through `rustc.sh`.
 pub(super) fn wrapped(cargo: Program) -> Program {
+    let cargo = cargo.env("OUTLAST_CLIPPY", if Tool::Clippy.find().is_ok() { "clippy-driver" } else { "" });
     match std::env::var_os("RUSTC_WRAPPER") {
         Some(_) => cargo,
         None => cargo.env("RUSTC_WRAPPER", root().join("crates/xtask/rustc.sh")),

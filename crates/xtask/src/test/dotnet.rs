@@ -58,6 +58,9 @@ fn dotnet(command: &str) -> Result<Program> {
         .env("DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE", "true")
         .env("DOTNET_GENERATE_ASPNET_CERTIFICATE", "false")
         .env("DOTNET_NOLOGO", "1")
+        // These processes are short-lived, and share two cores.
+        .env("DOTNET_TieredPGO", "0")
+        .env("DOTNET_ThreadPool_UnfairSemaphoreSpinLimit", "0")
         .env("MSBUILDDISABLENODEREUSE", "1")
         .env("UseSharedCompilation", "false"))
 }

@@ -1,7 +1,7 @@
 //! Runs sections side by side, each in its own process.
 //!
 //! Most black-box tests wait for timers, and the compiler and the simulator never wait. Work without deadlines
-//! therefore runs at the lowest priority, on the CPU time that the tests leave.
+//! therefore runs at a low priority, on the CPU time that the tests leave.
 
 use std::ffi::OsStr;
 use std::path::Path;

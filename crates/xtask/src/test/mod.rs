@@ -7,6 +7,7 @@ mod alerts;
 mod areas;
 mod blackbox;
 pub(crate) mod build;
+mod clippy;
 mod conda;
 mod deploy;
 mod dotnet;

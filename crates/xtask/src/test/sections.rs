@@ -7,7 +7,7 @@ use super::lanes::Lane::{self, *};
 use super::tally::Tally;
 use super::tools::Tool::{self, *};
 use super::{
-    LIMIT, alerts, blackbox, build, deploy, dotnet, javascript, namespaces, peers, python, simulation,
+    LIMIT, alerts, blackbox, build, clippy, deploy, dotnet, javascript, namespaces, peers, python, simulation,
 };
 use crate::process::{Program, cargo, idle_cargo, program};
 use crate::tidy;
@@ -109,7 +109,7 @@ pub(super) const EXTENDED: &[Section] = &[
     ),
     test("counts", "benchmarks that count commits and bytes", &[], Servers, Run::Whole(counts)),
     test("doc", "the examples in Rust documentation", &[], Cargo, Run::Whole(doc)),
-    Section { lane: Cargo, ..lint("clippy", "Clippy, with warnings denied", &[Clippy], clippy) },
+    test("clippy", "Clippy, with warnings denied", &[Clippy], Cargo, Run::Whole(clippy::run)),
     test(
         "simulation",
         "fixed seeds, past failures and every seeded bug",
@@ -158,19 +158,6 @@ fn format(tally: &mut Tally) -> Result<()> {
     Rustfmt.find()?;
     tally.check("format", cargo(&["fmt", "--all", "--check"]).succeed());
     tally.check("format of the Restate handler", peers::handler_cargo("fmt").args(&["--check"]).succeed());
-    Ok(())
-}
-
-fn clippy(tally: &mut Tally) -> Result<()> {
-    Clippy.find()?;
-    // `--all-targets` leaves out the black-box tests.
-    for targets in ["--all-targets", "--test=it"] {
-        let clippy = idle_cargo(&["clippy", "--workspace", "--keep-going", targets, "--", "-D", "warnings"]);
-        tally.check(&format!("clippy {targets}"), clippy.succeed());
-    }
-    // Last, because it reuses dependencies that were checked above.
-    let handler = peers::handler_cargo("clippy").args(&["--all-features", "--locked"]);
-    tally.check("clippy of the Restate handler", handler.args(&["--", "-D", "warnings"]).succeed());
     Ok(())
 }
 

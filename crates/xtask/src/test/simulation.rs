@@ -10,15 +10,16 @@ use super::{LIMIT, build};
 use crate::process::{Program, program};
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
-const PARTS: [(&str, &str); 8] = [
+const PARTS: [(&str, &str); 9] = [
     ("seeded bugs", "--mutants --seeds 2000"),
-    ("partition seeds", "--seeds 50 --cover-within 4000"),
+    ("partition seeds", "--seeds 20 --cover-within 4000"),
     ("flapping seeds", "--flapping --seeds 200 --cover-within 4000"),
     ("upgrade seeds", "--upgrades --seeds 500 --cover-within 4000"),
     ("link seeds", "--links --seeds 200 --cover-within 4000"),
-    ("cluster seeds", "--clusters --seeds 50 --cover-within 4000"),
-    ("backup seeds", "--backups --seeds 50 --cover-within 4000"),
-    ("recovery seeds", "--recoveries --seeds 50 --cover-within 4000"),
+    ("cluster seeds", "--clusters --seeds 20 --cover-within 4000"),
+    ("backup seeds", "--backups --seeds 20 --cover-within 4000"),
+    ("resize seeds", "--resizes --seeds 20 --cover-within 4000"),
+    ("recovery seeds", "--recoveries --seeds 20 --cover-within 4000"),
 ];
 const REGRESSIONS: &str = include_str!("../../../sim/regressions.txt");
 

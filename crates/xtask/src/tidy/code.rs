@@ -38,7 +38,9 @@ pub(super) fn check_left_behind(repository: &Repository) -> Vec<String> {
             report(at, "wait for a state with a deadline instead of sleeping");
         }
     }
-    for (path, text) in repository.ending(".py").chain(repository.ending(".mjs")) {
+    // In a sample, a delay stands for the user's work.
+    let scripts = repository.ending(".py").chain(repository.ending(".mjs"));
+    for (path, text) in scripts.filter(|(path, _)| !path.starts_with("samples/")) {
         for sleep in SLEEPS {
             found.extend(
                 lines_with(text, sleep).map(|line| format!("{path}:{line}: `{sleep}`: wait for a state")),

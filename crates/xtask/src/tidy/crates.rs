@@ -14,11 +14,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("storage", &["platform"]),
     ("replication", &["storage"]),
-    ("api", &[]),
+    ("api", &["engine"]),
     ("explorer", &["api"]),
     ("control", &["engine", "replication"]),
     ("archive", &["engine", "replication"]),
-    ("route-macros", &[]),
     ("sdk-macros", &[]),
     ("sdk", &["proto", "sdk-macros"]),
     ("runtime", &["api", "archive", "control", "proto"]),
@@ -28,16 +27,16 @@ const TABLE: &[(&str, &[&str])] = &[
     ("procedures", &["node"]),
     ("operations", &["procedures"]),
     ("ingress", &["node"]),
-    ("http-api", &["explorer", "ingress", "operations", "route-macros"]),
+    ("http-api", &["explorer", "ingress", "operations"]),
     ("server", &["http-api"]),
-    ("cli", &["explorer", "operations", "sdk"]),
+    ("cli", &["explorer", "ingress", "operations", "sdk"]),
     ("outlast", &["cli", "server"]),
     ("sim", &["procedures"]),
     ("xtask", &[]),
 ];
 /// Banned from the engine's transitive dependencies, so that it has no runtime, randomness or I/O.
 const ENGINE_WITHOUT: &[&str] = &["tokio", "rand", "rand_core", "getrandom", "raft", "redb", "mio", "rustix"];
-const ENGINE_DIRECT_MAX: usize = 4;
+const ENGINE_DIRECT_MAX: usize = 5;
 /// Dependencies that one crate alone may name: no type of theirs goes further.
 const OWNERS: &[(&str, &str)] =
     &[("raft", "replication"), ("redb", "storage"), ("object_store", "operations")];

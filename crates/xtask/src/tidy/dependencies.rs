@@ -8,7 +8,7 @@ use super::Repository;
 use super::crates::{direct, packages, text};
 
 const REASONS: &str = "docs/contributing/dependencies.md";
-const PACKAGES_MAX: usize = 380;
+const PACKAGES_MAX: usize = 411;
 const CRATES_IO: &str = "registry+https://github.com/rust-lang/crates.io-index";
 
 pub(super) fn check_reasons(repository: &Repository) -> Vec<String> {

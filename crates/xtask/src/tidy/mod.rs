@@ -4,6 +4,7 @@
 
 mod code;
 mod crates;
+mod cycles;
 mod dependencies;
 mod examples;
 mod headers;
@@ -87,6 +88,7 @@ const RULES: &[Rule] = &[
     ("select! is biased", code::check_select),
     ("every warning and error has a code", code::check_codes),
     ("crate dependencies follow the table in tidy/crates.rs", crates::check_table),
+    ("no import cycles between the top-level modules of the crates in tidy/cycles.rs", cycles::check),
     ("the engine depends on no runtime, randomness or storage", crates::check_engine),
     ("raft, redb and object_store have one owner each", crates::check_owners),
     ("every crate has a description and the workspace lints", crates::check_manifests),

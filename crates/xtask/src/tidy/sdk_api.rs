@@ -1,9 +1,9 @@
 //! Checks that the Rust SDK still declares everything in its released API.
 //!
 //! The comparison is syntactic: exports, signatures without parameter names, fields, variants and trait
-//! implementations. A renamed item passes if its old declaration remains as a forwarder or type alias.
+//! implementations. Declarations that were dropped on purpose are listed in `removed.txt`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use quote::{ToTokens, quote};
@@ -14,6 +14,7 @@ use super::{Repository, source};
 
 const SOURCES: &str = "crates/outlast-sdk/src/";
 const RELEASED: &str = "crates/outlast/tests/released/sdk-api.txt";
+const REMOVED: &str = "crates/outlast/tests/released/removed.txt";
 
 pub(super) fn check(repository: &Repository) -> Vec<String> {
     if !repository.texts.contains_key(RELEASED) {
@@ -23,8 +24,12 @@ pub(super) fn check(repository: &Repository) -> Vec<String> {
     // Each later release has a record of the same name in its own folder.
     let released: BTreeSet<&str> =
         repository.ending("/sdk-api.txt").flat_map(|(_, text)| text.lines()).collect();
-    let missing = released.into_iter().filter(|line| !current.declares(line));
-    missing.map(|line| format!("`{line}` was released: keep it, deprecated if necessary")).collect()
+    let removed: BTreeSet<&str> =
+        repository.texts.get(REMOVED).into_iter().flat_map(|text| text.lines()).collect();
+    let missing = released.difference(&removed).filter(|line| !current.lines.contains(**line));
+    missing
+        .map(|line| format!("`{line}` was released: keep it, or list it in {REMOVED} and the changelog"))
+        .collect()
 }
 
 /// Prints the current API in the format of the released list.
@@ -52,16 +57,9 @@ struct Api {
     lines: BTreeSet<String>,
     /// Names of public types and traits.
     types: BTreeSet<Ident>,
-    /// The target of each public type alias.
-    aliases: BTreeMap<String, String>,
 }
 
 impl Api {
-    fn declares(&self, line: &str) -> bool {
-        let resolved = line.split(' ').map(|word| self.aliases.get(word).map_or(word, String::as_str));
-        self.lines.contains(line) || self.lines.contains(&Vec::from_iter(resolved).join(" "))
-    }
-
     fn add(&mut self, declaration: impl ToTokens) {
         self.lines.insert(declaration.into_token_stream().to_string());
     }
@@ -74,10 +72,7 @@ impl Api {
             Item::Const(syn::ItemConst { vis, ident, ty, .. }) if is_public(vis) => {
                 self.add(quote!(const #ident: #ty));
             }
-            Item::Type(syn::ItemType { vis, ident, ty, .. }) if is_public(vis) => {
-                self.add(quote!(type #ident));
-                self.aliases.insert(ident.to_string(), quote!(#ty).to_string());
-            }
+            Item::Type(syn::ItemType { vis, ident, .. }) if is_public(vis) => self.add(quote!(type #ident)),
             Item::Struct(syn::ItemStruct { vis, ident: name, attrs, fields, .. }) if is_public(vis) => {
                 self.add_type(name, attrs);
                 for Field { ident, ty, .. } in fields.iter().filter(|field| is_public(&field.vis)) {
@@ -182,7 +177,6 @@ mod tests {
         };
         assert_eq!(found("mut self, d", "self, renamed"), 0);
         assert_eq!(found("{} }", "{} pub fn added() {} }"), 0);
-        assert_eq!(found("A { pub b: u8 } impl A", "B { pub b: u8 } pub type A = B; impl B"), 0);
         for (from, to) in [("u16", "u32"), ("pub b", "b"), ("Clone", "Debug"), ("pub fn", "pub(crate) fn")] {
             assert_eq!(found(from, to), 1, "{from}");
         }

@@ -68,7 +68,7 @@ pub(super) fn test_items(source: &str) -> Vec<Range<usize>> {
     found.0
 }
 
-fn is_test_only(attributes: &[syn::Attribute]) -> bool {
+pub(super) fn is_test_only(attributes: &[syn::Attribute]) -> bool {
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     conditions.filter_map(|cfg| cfg.parse_args::<syn::Ident>().ok()).any(|name| name == "test")
 }

@@ -41,14 +41,19 @@ const EXEMPT: &[(&str, &str, &str)] = &[
 
 /// Former type names, and the standard terms that replaced them.
 const RETIRED_NAMES: &[(&str, &str)] = &[
+    ("Agreed", "cluster version"),
+    ("Carrier", "transport"),
     ("Charter", "cluster settings"),
     ("Courier", "webhook sender"),
     ("Dozing", "idle mode"),
+    ("Moment", "stored timestamp"),
     ("NodeLog", "WAL"),
     ("Outlook", "fault tolerance"),
     ("Porter", "authenticator"),
+    ("Pulse", "progress counter"),
     ("Seat", "replica handle"),
     ("Tray", "runner handle"),
+    ("Whose", "worker filter"),
 ];
 
 const EMPTY_NAMES: &[&str] = &["manager", "helper", "helpers", "util", "utils", "common", "base", "impl"];

@@ -1,7 +1,7 @@
 bootstrap: { existingSecret: my-bootstrap, create: false }
 tls: { existingSecret: my-tls }
 backup: { url: "s3://backups/outlast", existingSecret: my-bucket, encryptionSecret: my-keys }
-podMonitor: { enabled: true, tokenSecret: my-viewer }
+podMonitor: { enabled: true, tokenSecret: my-monitor }
 persistence: { storageClass: ssd }
 maintenance: true
 podLabels: { team: shop }

@@ -2,12 +2,7 @@
 # and knows nothing of lagging replicas. Usage: pre-stop PEER_SERVICE DOMAIN [FLAG...]
 service=$1 domain=$2
 shift 2
-
-# Outlast 0.1.0 has the check only in its HTTP API.
-case $(outlast --version) in
-"outlast 0.1."*) set -- ;;
-*) set -- --bootstrap-config "$OUTLAST_CONFIG" "$@" ;;
-esac
+set -- --bootstrap-config "$OUTLAST_CONFIG" "$@"
 
 # An uninstall also revokes access to the API server. Asks repeatedly, so that a lost DNS reply does not count.
 is_uninstalled() {

@@ -34,8 +34,7 @@ spec:
       secret: { secretName: {{ include "outlast.bootstrapSecret" . }}, defaultMode: 0440 }
 {{- end }}
 
-{{- /* Outlast 0.1 lacks the command. The upgrade to a later image writes the record. */}}
-{{- if and .Values.bootstrap.create (or .Release.IsInstall (not (hasPrefix "0.1." (toString .Values.image.tag)))) }}
+{{- if .Values.bootstrap.create }}
 {{- $name := printf "%s-init" (include "outlast.name" .) }}
 {{- $pod := include "outlast.bootstrapPod" . }}
 apiVersion: v1

@@ -20,7 +20,7 @@ spec:
       scheme: https
       authorization:
         credentials:
-          name: {{ required "with TLS, podMonitor.tokenSecret must name a Secret with a viewer's token" .Values.podMonitor.tokenSecret }}
+          name: {{ required "with TLS, podMonitor.tokenSecret must name a Secret with a monitor's token" .Values.podMonitor.tokenSecret }}
           key: token
       tlsConfig:
         serverName: {{ include "outlast.name" . }}.{{ .Release.Namespace }}.svc

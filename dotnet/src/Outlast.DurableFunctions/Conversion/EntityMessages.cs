@@ -9,7 +9,7 @@ namespace Outlast.DurableFunctions.Conversion;
 
 /// <summary>An operation, a lock request or a lock release.</summary>
 [JsonObject(ItemNullValueHandling = NullValueHandling.Ignore)]
-internal sealed class EntityRequest
+internal class EntityRequest
 {
     [JsonProperty("id")]
     public string Id { get; init; } = "";

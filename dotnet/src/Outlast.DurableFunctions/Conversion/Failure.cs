@@ -2,6 +2,8 @@ using System.Text.RegularExpressions;
 using DurableTask.Core;
 using DurableTask.Core.Exceptions;
 using Google.Protobuf.WellKnownTypes;
+using Newtonsoft.Json;
+using Newtonsoft.Json.Linq;
 
 namespace Outlast.DurableFunctions.Conversion;
 
@@ -34,6 +36,7 @@ internal sealed partial record Failure(string? Reason, string? Details, FailureD
         {
             ErrorType = InferErrorType(),
             ErrorMessage = Reason ?? "",
+            InnerFailure = InferCause(),
             Properties = { [UnstructuredKey] = Value.ForBool(true) },
         };
         if (Reason is not null && Reason != failure.ErrorMessage)
@@ -55,6 +58,27 @@ internal sealed partial record Failure(string? Reason, string? Details, FailureD
             return typeof(NonDeterministicOrchestrationException).FullName!;
         }
         return SerializedType().Match(Details ?? "") is { Success: true } match ? match.Groups[1].Value : "FunctionFailed";
+    }
+
+    /// <summary>Shows the inner exceptions of a serialized exception to operators. Replay reads only the serialized form.</summary>
+    private P.TaskFailureDetails? InferCause()
+    {
+        try
+        {
+            return SerializedType().IsMatch(Details ?? "") ? CauseOf(Json.Read<JObject>(Details)!) : null;
+        }
+        catch (JsonException)
+        {
+            // Malformed or nested too deeply. The failure must still be reported.
+            return null;
+        }
+
+        static P.TaskFailureDetails? CauseOf(JObject exception) => exception["InnerException"] is not JObject inner ? null : new()
+        {
+            ErrorType = $"{inner["$type"]}".Split(',', '[')[0],
+            ErrorMessage = $"{inner["Message"]}",
+            InnerFailure = CauseOf(inner),
+        };
     }
 
     [GeneratedRegex("""^\{\s*"\$type":\s*"([\w.+]+)""")]

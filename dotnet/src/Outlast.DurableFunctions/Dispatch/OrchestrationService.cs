@@ -10,20 +10,29 @@ using Outlast.DurableFunctions.Transport;
 namespace Outlast.DurableFunctions.Dispatch;
 
 /// <summary>Feeds the dispatchers of DurableTask.Core from the work item stream, and sends back their results.</summary>
-internal sealed class OrchestrationService(HubConnection connection, ConcurrencyLimits limits, ILogger log) : IEntityOrchestrationService
+internal sealed class OrchestrationService(HubConnection connection, ConcurrencyLimits limits, string? slotRefusal, SiteClaim? claim, ILogger log)
+    : IEntityOrchestrationService
 {
     /// <summary>The extension passes no deadline to a stop, and a hung function must not block it forever.</summary>
-    private static readonly TimeSpan DrainTimeout = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan StopTimeout = TimeSpan.FromMinutes(10);
 
-    private readonly WorkItemStream stream = new(connection, limits, log);
     private readonly WorkQueue<TaskOrchestrationWorkItem> orchestrations = new();
     private readonly WorkQueue<TaskOrchestrationWorkItem> entities = new();
     private readonly WorkQueue<TaskActivityWorkItem> activities = new();
     private readonly ConcurrentDictionary<TaskOrchestrationWorkItem, OrchestrationTurn> runningTurns = new();
-    private volatile CancellationTokenSource? stopping;
+    private volatile WorkItemStream? stream;
+
+    /// <summary>Cancelled when the latest start ends.</summary>
+    private volatile CancellationTokenSource? started;
     private Task background = Task.CompletedTask;
 
     public ConcurrencyLimits Limits => limits;
+
+    /// <summary>Whether this host's slot never takes work.</summary>
+    public bool IsPassiveSlot => slotRefusal is not null;
+
+    /// <summary>Whether another function app takes this site's work.</summary>
+    public bool IsPassiveApp => claim is { IsPassive: true };
 
     public int TaskOrchestrationDispatcherCount => 1;
 
@@ -49,32 +58,49 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
     /// <summary>Classic mode runs entities as orchestrations.</summary>
     private WorkQueue<TaskOrchestrationWorkItem> EntityQueue => EntityBackendProperties.UseSeparateQueueForEntityWorkItems ? entities : orchestrations;
 
+    private Task[] Running => [.. orchestrations.Running, .. entities.Running, .. activities.Running];
+
     /// <summary>Does not wait for the server, so that the app's other functions start during an outage.</summary>
     public Task StartAsync()
     {
-        stopping = CancellationTokenSource.CreateLinkedTokenSource(connection.Closed);
-        background = Task.WhenAll(
-            stream.RunAsync(Receive, AbandonQueuedItems, stopping.Token),
-            new LeaseWatcher(connection, log).RunAsync(stopping.Token));
+        if (slotRefusal is not null)
+        {
+            log.Passive(connection.HubName, slotRefusal);
+            return Task.CompletedTask;
+        }
+        var stopping = (started = CancellationTokenSource.CreateLinkedTokenSource(connection.Closed)).Token;
+        background = claim is null
+            ? AttachAsync(Task.Delay(Timeout.Infinite, stopping))
+            : Task.WhenAll(claim.RunAsync(stopping), AttachWhileClaimedAsync(claim, stopping));
         return Task.CompletedTask;
     }
 
     /// <summary>By default the extension calls every stop forced, including that of a deployment.</summary>
     public Task StopAsync(bool isForced) => StopAsync();
 
-    /// <summary>Keeps the stream open until the running items are reported, because closing it makes the server reassign them.</summary>
+    /// <summary>Called when the host stops or enters drain mode.</summary>
     public async Task StopAsync()
     {
-        using var source = Interlocked.Exchange(ref stopping, null);
-        AbandonQueuedItems();
-        Task[] running = [.. orchestrations.Running, .. entities.Running, .. activities.Running];
-        if (running.Length > 0)
+        started?.Cancel();
+        await background.WaitAsync(StopTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    /// <summary>Moves the site's work to this function app, and then the hub to this site.</summary>
+    public async Task MakePrimaryAsync()
+    {
+        if (slotRefusal is not null)
         {
-            log.Draining(running.Length, DrainTimeout);
-            await Task.WhenAll(running).WaitAsync(DrainTimeout, connection.Closed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            throw new InvalidOperationException($"A passive host cannot become the primary. {slotRefusal}");
         }
-        source?.Cancel();
-        await background;
+        if (claim is not null && started is { IsCancellationRequested: false })
+        {
+            await claim.TakeOverAsync();
+        }
+        else if (IsPassiveApp)
+        {
+            throw new InvalidOperationException("A draining host cannot take the work from another function app. Resume it first.");
+        }
+        await connection.CallAsync((node, call) => node.Lease.MakePrimaryAsync(new(), call));
     }
 
     /// <summary>Called at every start. Operators create hubs: a mistyped name must not yield one with default placement.</summary>
@@ -109,7 +135,7 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
 
     public async Task<TaskOrchestrationWorkItem> LockNextOrchestrationWorkItemAsync(TimeSpan receiveTimeout, CancellationToken cancellationToken)
     {
-        var item = await orchestrations.TakeAsync(cancellationToken);
+        var item = await TakeAsync(orchestrations, cancellationToken);
         if (item is OrchestrationTurn turn)
         {
             runningTurns[item] = turn;
@@ -118,10 +144,10 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
     }
 
     public Task<TaskOrchestrationWorkItem> LockNextEntityWorkItemAsync(TimeSpan receiveTimeout, CancellationToken cancellationToken) =>
-        entities.TakeAsync(cancellationToken)!;
+        TakeAsync(entities, cancellationToken)!;
 
     public Task<TaskActivityWorkItem?> LockNextTaskActivityWorkItem(TimeSpan receiveTimeout, CancellationToken cancellationToken) =>
-        activities.TakeAsync(cancellationToken);
+        TakeAsync(activities, cancellationToken);
 
     public Task RenewTaskOrchestrationWorkItemLockAsync(TaskOrchestrationWorkItem workItem) => Task.CompletedTask;
 
@@ -185,6 +211,57 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
         return activities.FinishAsync(workItem, response);
     }
 
+    /// <summary>With <c>useGracefulShutdown</c>, the dispatchers stop several seconds before this service does.</summary>
+    private async Task<T?> TakeAsync<T>(WorkQueue<T> queue, CancellationToken dispatcherStopping)
+        where T : class
+    {
+        var current = started;
+        var item = await queue.TakeAsync(dispatcherStopping);
+        if (item is null)
+        {
+            current?.Cancel();
+        }
+        return item;
+    }
+
+    /// <summary>A stream that is still finishing its items does not delay the next one.</summary>
+    private async Task AttachWhileClaimedAsync(SiteClaim siteClaim, CancellationToken stopping)
+    {
+        var attachments = new List<Task>();
+        while (await siteClaim.WaitUntilAsync(mayWork: true, stopping))
+        {
+            var lost = siteClaim.WaitUntilAsync(mayWork: false, stopping);
+            attachments.RemoveAll(attachment => attachment.IsCompleted);
+            attachments.Add(AttachAsync(lost));
+            await lost;
+        }
+        await Task.WhenAll(attachments);
+    }
+
+    /// <summary>
+    /// Takes work until <paramref name="detaching"/> ends, and then finishes the running items. That has no time limit,
+    /// because closing the stream makes the server reassign them.
+    /// </summary>
+    private async Task AttachAsync(Task detaching)
+    {
+        using var closing = CancellationTokenSource.CreateLinkedTokenSource(connection.Closed);
+        // Set before the first item can arrive.
+        var current = stream = new(connection, limits, log);
+        var closed = Task.WhenAll(
+            current.RunAsync(Receive, AbandonQueuedItems, closing.Token),
+            new LeaseWatcher(connection, log).RunAsync(closing.Token));
+        await detaching.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!connection.Closed.IsCancellationRequested)
+        {
+            current.Detach();
+            AbandonQueuedItems();
+            log.Detached(connection.HubName, Running.Length);
+            await Task.WhenAll(Running).WaitAsync(connection.Closed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+        closing.Cancel();
+        await closed;
+    }
+
     private void Receive(P.WorkItem item, CancellationToken session)
     {
         switch (item)
@@ -225,7 +302,7 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
         where T : class
     {
         queue.Add(item);
-        if (stopping is null)
+        if (stream is { IsDetached: true })
         {
             AbandonQueuedItems();
         }
@@ -259,7 +336,7 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
             if (cause.Code() is null)
             {
                 // The response may never have arrived, in which case the item is still assigned to this stream.
-                stream.Reset();
+                stream?.Reset();
             }
         }
     }

@@ -122,7 +122,7 @@ internal sealed class OrchestrationTurn : InstanceWorkItem
 
     /// <summary>
     /// The dispatcher opens a turn with the host's time, enumerates the new messages and then runs user code. That
-    /// enumeration is the only opportunity to substitute the server's time.
+    /// enumeration is the only opportunity to substitute the server's time, and to select the turn's timer lengths.
     /// </summary>
     private sealed class StampingMessages(OrchestrationTurn turn, List<TaskMessage> messages)
         : Collection<TaskMessage>(messages), IEnumerable<TaskMessage>
@@ -132,6 +132,7 @@ internal sealed class OrchestrationTurn : InstanceWorkItem
             if (turn.Delivered.NewEvents is [OrchestratorStartedEvent start])
             {
                 start.Timestamp = turn.startedAt;
+                SplitTimers.IsSelected = turn.Delivered.PastEvents.Any(past => past is GenericEvent { Data: SplitTimers.Marker });
             }
             return GetEnumerator();
         }

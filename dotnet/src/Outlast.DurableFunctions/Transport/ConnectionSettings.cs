@@ -6,7 +6,7 @@ namespace Outlast.DurableFunctions.Transport;
 /// <summary>A validated connection string. Errors quote no values, because a misplaced token could be in any of them.</summary>
 internal sealed class ConnectionSettings
 {
-    private static readonly string[] Keys = ["Endpoint", "Token", "CaFile", "App", "TokenFile"];
+    private static readonly string[] Keys = ["Endpoint", "Token", "CaFile", "App", "TokenFile", "FunctionApp"];
 
     /// <summary>The app setting that holds the connection string.</summary>
     public required string Name { get; init; }
@@ -21,6 +21,9 @@ internal sealed class ConnectionSettings
     public X509Certificate2Collection? TrustedCas { get; init; }
 
     public string? App { get; init; }
+
+    /// <summary>The non-production slots that may take work, each as <c>app/slot</c>.</summary>
+    public required IReadOnlyList<string> WorkingSlots { get; init; }
 
     public static ConnectionSettings Parse(string name, string? text)
     {
@@ -52,6 +55,7 @@ internal sealed class ConnectionSettings
                 Token = HeaderValue(values, "Token"),
                 TokenFile = tokenPath is null ? null : new(tokenPath),
                 App = HeaderValue(values, "App"),
+                WorkingSlots = [.. Parts(values.GetValueOrDefault("FunctionApp", ""), ',').Select(ParseSlot)],
                 TrustedCas = values.TryGetValue("CaFile", out var path) ? ReadCas(path) : null,
             };
         }
@@ -84,6 +88,11 @@ internal sealed class ConnectionSettings
         Uri.TryCreate(text, UriKind.Absolute, out var uri) && uri is { Scheme: "http" or "https", UserInfo: "", PathAndQuery: "/", Fragment: "" }
             ? uri
             : throw new FormatException("has an invalid Endpoint. List gRPC addresses such as https://west-1:4001, separated by commas.");
+
+    private static string ParseSlot(string text) =>
+        text.Split('/') is [not "", not ""]
+            ? text
+            : throw new FormatException("has an invalid FunctionApp. List slots such as shop/staging. A production slot needs no entry.");
 
     private static string? HeaderValue(Dictionary<string, string> values, string key) =>
         values.TryGetValue(key, out var value) && value.Any(character => character is <= ' ' or > '~')

@@ -16,6 +16,9 @@ internal sealed class HubConnection(ConnectionSettings settings, string hubName)
 
     public string HubName => hubName;
 
+    /// <summary>The key of the next calls, for a caller that makes one at a time. By default each gets a random one.</summary>
+    public string? IdempotencyKey { get; set; }
+
     public NodeChannel CurrentNode => nodes[current];
 
     public CancellationToken Closed => closed.Token;
@@ -74,7 +77,7 @@ internal sealed class HubConnection(ConnectionSettings settings, string hubName)
     private async Task<T> RetryAsync<T>(Func<NodeChannel, CallOptions, Task<T>> send, DateTime? deadline, CancellationToken cancellation)
     {
         var headers = NewHeaders();
-        headers.Add("idempotency-key", Guid.NewGuid().ToString("N"));
+        headers.Add("idempotency-key", IdempotencyKey ?? Guid.NewGuid().ToString("N"));
         for (var failures = 0; ; failures++)
         {
             var node = CurrentNode;

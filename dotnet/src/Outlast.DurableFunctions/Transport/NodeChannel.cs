@@ -36,6 +36,7 @@ internal sealed class NodeChannel : IDisposable
         Endpoint = endpoint;
         Hub = new(channel);
         Lease = new(channel);
+        Worker = new(channel);
     }
 
     public Uri Endpoint { get; }
@@ -43,6 +44,8 @@ internal sealed class NodeChannel : IDisposable
     public P.TaskHubSidecarService.TaskHubSidecarServiceClient Hub { get; }
 
     public P.AppLease.AppLeaseClient Lease { get; }
+
+    public P.WorkerStream.WorkerStreamClient Worker { get; }
 
     public void Dispose() => channel.Dispose();
 }

@@ -15,6 +15,10 @@ internal static class RpcErrors
 
     public static string? Code(this RpcException error) => CodeIn(error.Trailers);
 
+    /// <summary>Treats any other exception as a network failure.</summary>
+    public static RpcException AsRpcFailure(this Exception error) =>
+        error as RpcException ?? new(new Status(StatusCode.Unavailable, error.Message, error));
+
     public static bool IsTransient(this RpcException error) =>
         error.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded or StatusCode.Cancelled
         || error.Status.DebugException is not null;

@@ -40,6 +40,13 @@ public sealed class FunctionApp : IDisposable
 
     public static string NewId() => Guid.NewGuid().ToString("N");
 
+    /// <summary>Returns once each isolated app has run a turn.</summary>
+    public static Task RunOrdersUntilAllExecuteAsync(params FunctionApp[] apps) => Wait.UntilAsync(async () =>
+    {
+        await Task.WhenAll(Enumerable.Range(0, 10).Select(async _ => await apps[0].FinishOrderAsync(await apps[0].StartAsync("Order", 1))));
+        return apps.All(app => app.Process.Log.Contains("executing order"));
+    });
+
     public Task<JToken> ClientAsync(string method, string id, string? name = null, object? value = null) => CallAsync(method, id, name, value);
 
     /// <summary>Calls the extension's HTTP API.</summary>
@@ -88,6 +95,18 @@ public sealed class FunctionApp : IDisposable
 
     public Task WaitForCounterAsync(string key, int? expected) =>
         Wait.ForAsync(async () => (int?)await ClientAsync("counter", key), value => value == expected);
+
+    /// <summary>Enables drain mode, and returns once the provider has detached.</summary>
+    public async Task DrainAsync()
+    {
+        await BeginDrainAsync();
+        await Process.WaitForLineAsync("This host takes no more work");
+    }
+
+    public Task BeginDrainAsync() => CallAsync("drain");
+
+    /// <summary>Ends drain mode.</summary>
+    public Task ResumeAsync() => CallAsync("resume-host");
 
     public void Dispose() => Process.Dispose();
 

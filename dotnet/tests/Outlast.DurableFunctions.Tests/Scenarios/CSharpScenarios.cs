@@ -1,3 +1,4 @@
+using Newtonsoft.Json.Linq;
 using Outlast.FunctionHost.Functions;
 
 namespace Outlast.DurableFunctions.Tests.Scenarios;
@@ -68,6 +69,19 @@ public abstract class CSharpScenarios(Backend backend, string runtime) : CommonS
     {
         Assert.Equal("caught System.IO.InvalidDataException: run 1 failed", await App.RunAsync<string>("Parent", new Job(Id, Failures: 1)));
         Assert.Equal("caught System.IO.InvalidDataException: counter refused", await App.RunAsync<string>("Call", new Operation(Id, "fail")));
+    }
+
+    [Fact]
+    public async Task ActivityFailureKeepsItsInnerException()
+    {
+        Assert.Equal("caught System.TimeoutException: no reply", await App.RunAsync<string>("Parent", new Job(Id, Failures: 1, Cause: "no reply")));
+        if (!Backend.IsAzureStorage)
+        {
+            await App.OutputAsync<string>(await App.StartAsync("Retry", new Job(FunctionApp.NewId(), Failures: 1, Cause: "no reply"), Id), "Failed");
+            var history = JObject.Parse(await Node.CliAsync("instance", "history", Id, "--hub", "orders", "-o", "json"));
+            var cause = history.SelectToken("events[?(@.kind == 'TaskFailed')].failure.cause");
+            Assert.Equal(("System.TimeoutException", "no reply"), ((string?)cause?["type"], (string?)cause?["message"]));
+        }
     }
 
     [Fact]

@@ -15,6 +15,9 @@ public static class InProcessFunctions
     [FunctionName(nameof(RunJob))]
     public static int RunJob([ActivityTrigger] Job job) => job.Run();
 
+    [FunctionName(nameof(Step))]
+    public static string Step([ActivityTrigger] string text) => ScriptStep.Run(text);
+
     [FunctionName(nameof(Hang))]
     public static Task Hang([ActivityTrigger] int n) => Task.Delay(Timeout.Infinite);
 
@@ -59,6 +62,29 @@ public static class InProcessFunctions
             n = await context.CallActivityAsync<int>(nameof(Increment), n);
         }
         return n;
+    }
+
+    /// <summary>Joins the results of its steps: <c>wait</c>, <c>remind</c>, <c>child:STEP,STEP</c>, or the input of an activity.</summary>
+    [FunctionName(nameof(Script))]
+    public static async Task<string> Script([OrchestrationTrigger] IDurableOrchestrationContext context)
+    {
+        var results = new List<string>();
+        foreach (var step in context.GetInput<string[]>())
+        {
+            context.SetCustomStatus(step == "wait" ? "waiting" : "working");
+            if (step == "remind")
+            {
+                context.SignalEntity(CounterId(context.InstanceId), context.CurrentUtcDateTime.AddDays(1), "add", 100);
+                continue;
+            }
+            results.Add(step.Split(':') switch
+            {
+                ["wait"] => $"{await context.WaitForExternalEvent<int>("Approval")}",
+                ["child", var steps] => await context.CallSubOrchestratorAsync<string>(nameof(Script), $"{context.InstanceId}-child", steps.Split(',')),
+                _ => await context.CallActivityAsync<string>(nameof(Step), step),
+            });
+        }
+        return string.Join(',', results);
     }
 
     [FunctionName(nameof(FanOut))]
@@ -177,6 +203,10 @@ public static class InProcessFunctions
     public static Task<int[]> Gated([OrchestrationTrigger] IDurableOrchestrationContext context) => Task.WhenAll(
         context.CallActivityAsync<int>(nameof(Pass), context.GetInput<string>()),
         context.CallEntityAsync<int>(new EntityId(nameof(Gate), context.InstanceId), "pass", context.GetInput<string>()));
+
+    [FunctionName(nameof(GatedActivity))]
+    public static Task<int> GatedActivity([OrchestrationTrigger] IDurableOrchestrationContext context) =>
+        context.CallActivityAsync<int>(nameof(Pass), context.GetInput<string>());
 
     /// <summary>Returns the process id once the file exists.</summary>
     [FunctionName(nameof(Pass))]

@@ -12,7 +12,9 @@ internal static class IsolatedFunctions
         worker.AddActivity("Increment", (int n) => n + 1);
         worker.AddActivity("Echo", (string text) => text);
         worker.AddActivity("RunJob", (Job job) => job.Run());
+        worker.AddActivity<string>("Step", ScriptStep.Run);
         worker.AddEntity<Counter>();
+        worker.AddOrchestrator<string[], string>(Script);
         worker.AddOrchestrator<int, int>(Order);
         worker.AddOrchestrator<int, int>(Sequence);
         worker.AddOrchestrator<int, int[]>(FanOut);
@@ -49,6 +51,28 @@ internal static class IsolatedFunctions
             n = await context.CallActivityAsync<int>("Increment", n);
         }
         return n;
+    }
+
+    private static async Task<string> Script(TaskOrchestrationContext context, string[] script)
+    {
+        var results = new List<string>();
+        foreach (var step in script)
+        {
+            context.SetCustomStatus(step == "wait" ? "waiting" : "working");
+            if (step == "remind")
+            {
+                await context.Entities.SignalEntityAsync(CounterId(context.InstanceId), "add", 100, new() { SignalTime = context.CurrentUtcDateTime.AddDays(1) });
+                continue;
+            }
+            results.Add(step.Split(':') switch
+            {
+                ["wait"] => $"{await context.WaitForExternalEvent<int>("Approval")}",
+                ["child", var steps] => await context.CallSubOrchestratorAsync<string>(
+                    nameof(Script), steps.Split(','), new SubOrchestrationOptions { InstanceId = $"{context.InstanceId}-child" }),
+                _ => await context.CallActivityAsync<string>("Step", step),
+            });
+        }
+        return string.Join(',', results);
     }
 
     private static Task<int[]> FanOut(TaskOrchestrationContext context, int count) =>

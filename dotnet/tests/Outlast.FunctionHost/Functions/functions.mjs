@@ -1,5 +1,7 @@
 // The scenarios' functions for the published JavaScript library.
 
+import { appendFileSync } from "node:fs";
+
 const runsByKey = new Map();
 const after = (context, milliseconds) => new Date(context.currentUtcDateTime.getTime() + milliseconds);
 
@@ -14,6 +16,12 @@ function* describe(task) {
 export function register({ app, EntityId, RetryOptions }) {
   app.activity("Increment", { handler: (n) => n + 1 });
   app.activity("Echo", { handler: (text) => text });
+  app.activity("Step", {
+    handler(text) {
+      appendFileSync(process.env.STEP_LOG, `${text.split(" ")[0]}\n`);
+      return text === process.env.STEP_HANG ? new Promise(() => {}) : text;
+    },
+  });
   app.activity("RunJob", {
     handler(job) {
       const run = (runsByKey.get(job.Key) ?? 0) + 1;
@@ -49,6 +57,27 @@ export function register({ app, EntityId, RetryOptions }) {
     let n = 0;
     while (n < df.getInput()) n = yield df.callActivity("Increment", n);
     return n;
+  });
+
+  app.orchestration("Script", function* ({ df }) {
+    const results = [];
+    for (const step of df.getInput()) {
+      df.setCustomStatus(step === "wait" ? "waiting" : "working");
+      const [kind, steps] = step.split(":");
+      if (kind === "wait") results.push(yield df.waitForExternalEvent("Approval"));
+      else if (kind === "child") results.push(yield df.callSubOrchestrator("Script", steps.split(","), `${df.instanceId}-child`));
+      else results.push(yield df.callActivity("Step", step));
+    }
+    return results.join(",");
+  });
+
+  app.orchestration("Locked", function* ({ df }) {
+    const counter = new EntityId("Counter", df.getInput());
+    const lock = yield df.lock(counter, new EntityId("Counter", df.instanceId));
+    df.setCustomStatus("waiting");
+    const total = yield df.callEntity(counter, "add", yield df.waitForExternalEvent("Approval"));
+    lock.release();
+    return yield df.callActivity("Increment", total);
   });
 
   app.orchestration("FanOut", function* ({ df }) {

@@ -5,7 +5,7 @@ use engine::time::Timestamp;
 use super::tail::Tail;
 use super::wal::Chunk;
 use super::{POLL_EVERY, Standby, has_passed};
-use crate::frontier::{Mark, Stamp};
+use crate::objects::{Mark, Stamp};
 use crate::{Archive, Error, Timeline};
 
 /// Whether the frontier of one of the newest segments covers all others, which is the normal case.

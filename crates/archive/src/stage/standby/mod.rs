@@ -25,9 +25,9 @@ pub use wal::TableSet;
 
 use self::tail::Tail;
 use self::wal::{Chunk, Header, Wal};
-use super::{Meter, StagedTable, check_channels, stage_hub};
+use super::{StagedTable, check_channels, stage_hub};
 use crate::link::{Heartbeat, StandbyCut};
-use crate::{Archive, Cut, Error, Timeline, retention, writer};
+use crate::{Archive, Cut, Error, Meter, Timeline, retention, writer};
 
 /// Segments per partition in one call that is not final, so that a standby that is far behind reports its progress.
 const PASSES_MAX: usize = 32;
@@ -43,7 +43,7 @@ const REBUILD_EVERY: Duration = Duration::from_secs(2);
 const POLL_EVERY: Duration = Duration::from_secs(2);
 
 /// Reads this node's wall clock.
-pub type Now<'a> = &'a dyn Fn() -> Timestamp;
+pub type WallClock<'a> = &'a dyn Fn() -> Timestamp;
 
 /// What a standby follows.
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl Standby {
         &mut self,
         upstream: &Upstream,
         is_final: bool,
-        clock: Now<'_>,
+        clock: WallClock<'_>,
         meter: &Meter,
     ) -> Result<(), Error> {
         let now = clock();
@@ -216,7 +216,12 @@ impl Standby {
     }
 
     /// Replaces the tables with those of the newest cut. Returns `false` if that would gain nothing or lose entries.
-    async fn rebuild(&mut self, upstream: &Upstream, clock: Now<'_>, meter: &Meter) -> Result<bool, Error> {
+    async fn rebuild(
+        &mut self,
+        upstream: &Upstream,
+        clock: WallClock<'_>,
+        meter: &Meter,
+    ) -> Result<bool, Error> {
         let Upstream { archive, set, .. } = upstream;
         let Cut { points, at, .. } = Timeline::load(archive).await?.cut(None).await?;
         let now = clock();
@@ -242,7 +247,12 @@ impl Standby {
         Ok(true)
     }
 
-    async fn follow(&mut self, upstream: &Upstream, is_final: bool, clock: Now<'_>) -> Result<(), Error> {
+    async fn follow(
+        &mut self,
+        upstream: &Upstream,
+        is_final: bool,
+        clock: WallClock<'_>,
+    ) -> Result<(), Error> {
         let (owner, now) = (&upstream.heartbeat, clock());
         let is_news = !owner.indexes.is_empty() && self.heard.0 != Timestamp::from(owner.at);
         let is_silent = !is_news && has_passed(self.heard.1, now, POLL_EVERY);
@@ -305,7 +315,7 @@ impl Standby {
     async fn replay(
         &mut self,
         Upstream { archive, heartbeat, .. }: &Upstream,
-        (is_final, clock): (bool, Now<'_>),
+        (is_final, clock): (bool, WallClock<'_>),
         is_polled: &dyn Fn(&Tail) -> bool,
     ) -> Result<(), Error> {
         // Read before the segments, so that a segment that is missing up to here will never appear.

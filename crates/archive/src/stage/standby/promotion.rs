@@ -2,16 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::catalog::CLUSTER_VERSION;
 use engine::catalog::backup::CutPoint;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::partition::maintenance::Operation;
 use storage::tables::snapshot;
 
 use super::tail::Tail;
 use super::{Standby, TableSet, is_adopted};
 use crate::link::StandbyCut;
-use crate::stage::{Entries, Meter, Source, StagedTable};
-use crate::{Archive, Error};
+use crate::stage::{Entries, Source, StagedTable};
+use crate::{Archive, Error, Meter};
 
 impl Standby {
     /// Brings each table of `set` to exactly this cut, starts the new lineage in it, and moves it to its target.
@@ -53,7 +53,7 @@ impl Standby {
         }
         for (table, path, target) in ready {
             if let Some(table) = table {
-                table.adopt(Operation::Adopt(cut.adopted.clone()), 0)?;
+                table.adopt(Operation::Adopt(cut.adopted.clone()), 0, None)?;
             }
             snapshot::install(&*self.disk, &path, target)?;
         }

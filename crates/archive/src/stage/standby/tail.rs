@@ -10,10 +10,9 @@ use engine::time::Timestamp;
 use prost::Message;
 
 use super::wal::Chunk;
-use crate::frontier::Stamp;
 use crate::link::Heartbeat;
 use crate::listing::Listing;
-use crate::objects::{LogEntry, Segment};
+use crate::objects::{LogEntry, Segment, Stamp};
 use crate::stage::StagedTable;
 use crate::{Archive, Error};
 

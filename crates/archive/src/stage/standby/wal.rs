@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use engine::catalog::backup::BACKUP_SINCE;
-use engine::partition::command::Moment;
+use engine::time::StoredTimestamp;
 use platform::{Disk, Mode};
 use prost::Message;
 
@@ -51,7 +51,7 @@ pub(super) struct Chunk {
     pub(super) entries: Vec<LogEntry>,
     /// The partition had every write up to this time when the chunk was written.
     #[prost(message, required, tag = "4")]
-    pub(super) through: Moment,
+    pub(super) through: StoredTimestamp,
     /// Whether the owner's times were ahead of this node's clock. The last value holds for all partitions.
     #[prost(bool, optional, tag = "5")]
     pub(super) is_ahead: Option<bool>,

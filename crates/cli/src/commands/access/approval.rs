@@ -3,10 +3,11 @@
 //! There is no request command. The first attempt at an operation creates the request, and the requester
 //! repeats the operation once it is approved.
 
+use api::Operation as _;
 use clap::Subcommand;
 use serde_json::json;
 
-use crate::args::Global;
+use crate::args::{Global, Op};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column};
@@ -17,11 +18,7 @@ pub(crate) enum Approval {
     /// List approval requests
     List,
     /// Approve another user's request
-    #[command(alias = "give")]
-    Approve {
-        /// Request number
-        number: u64,
-    },
+    Approve(Op<api::ApproveRequest>),
 }
 
 const COLUMNS: &[Column<api::Approval>] = &[
@@ -42,9 +39,9 @@ impl Approval {
                 let list = client.send(api::list_approvals()).await?;
                 output::show_list(&list, "approvals", &list.approvals, COLUMNS, global)
             }
-            Self::Approve { number } => {
-                client.send(api::approve(number)).await?;
-                output::print_done(&json!({ "schema": 1, "number": number }), global)?;
+            Self::Approve(op) => {
+                client.send(op.request()).await?;
+                output::print_done(&json!({ "schema": 1, "number": op.number }), global)?;
                 global.hint("approved; the requester must now run the command again");
                 Ok(Exit::Done)
             }

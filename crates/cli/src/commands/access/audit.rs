@@ -4,7 +4,7 @@
 //! earlier run reveals a log that was rewritten since.
 
 use clap::Subcommand;
-use operations::admin::audit::verify_next;
+use operations::admin::audit::Verifier;
 use runtime::observe::codes;
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ pub(crate) enum Audit {
         /// Start after this event number
         #[arg(long, default_value_t = 0, value_name = "NUMBER")]
         after: u64,
-        /// Maximum number of events [default: 100; all with -o ids or -o jsonl]
+        /// Maximum number of events [default: 100; all with -o csv, ids or jsonl]
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1_000))]
         limit: Option<u16>,
         #[command(flatten)]
@@ -33,7 +33,7 @@ pub(crate) enum Audit {
     /// Verify that no event was modified, removed or reordered. Exits with 8 if one was
     Verify {
         /// Checkpoint from an earlier run, which the log must still contain
-        #[arg(long, alias = "through", value_name = "NUMBER:HASH")]
+        #[arg(long, value_name = "NUMBER:HASH")]
         checkpoint: Option<String>,
         #[command(flatten)]
         local: Local,
@@ -105,24 +105,28 @@ async fn verify(
     local: Local,
     global: &Global,
 ) -> Result<api::AuditCheckpoint, Failed> {
-    let mut reached = api::AuditCheckpoint::default();
+    let mut verifier = Verifier::default();
     // Every log contains the empty checkpoint.
-    expected.take_if(|expected| *expected == reached);
+    expected.take_if(|it| verifier.is_at(it));
     loop {
-        let list = client.send(local.apply(page(reached.number, 1_000))).await?;
-        hint_age(list.as_of.as_ref().filter(|_| reached.number == 0), global);
+        let after = verifier.reached().number;
+        let list = client.send(local.apply(page(after, 1_000))).await?;
+        hint_age(list.as_of.as_ref().filter(|_| after == 0), global);
         for event in &list.events {
-            reached = verify_next(&reached, event).map_err(|broken| tampered(&broken.to_string()))?;
-            if expected.take_if(|it| it.number == reached.number).is_some_and(|it| it != reached) {
-                return Err(tampered(&format!("event {} does not match the checkpoint", reached.number)));
+            verifier.follow(event).map_err(|broken| tampered(&broken.to_string()))?;
+            expected.take_if(|it| verifier.is_at(it));
+        }
+        let reached = verifier.reached();
+        if reached != list.last && !list.events.is_empty() {
+            continue;
+        }
+        return match expected {
+            None if reached == list.last => Ok(reached),
+            Some(it) if it.number <= reached.number => {
+                Err(tampered(&format!("event {} does not match the checkpoint", it.number)))
             }
-        }
-        if reached == list.last && expected.is_none() {
-            return Ok(reached);
-        }
-        if list.events.is_empty() {
-            return Err(tampered(&format!("the log ends early, at event {}", reached.number)));
-        }
+            _ => Err(tampered(&format!("the log ends early, at event {}", reached.number))),
+        };
     }
 }
 

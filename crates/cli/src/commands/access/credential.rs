@@ -2,12 +2,14 @@
 //!
 //! A token is printed only when it is created. Servers store only its hash.
 
-use clap::{Subcommand, ValueEnum};
-use serde_json::json;
+use api::Operation as _;
+use api::args::duration;
+use clap::Subcommand;
 
-use crate::args::{Global, duration};
+use crate::args::{Confirmed, Global, Op};
 use crate::client::Client;
-use crate::commands::consent::Consent;
+use crate::commands::done;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column};
 
@@ -18,19 +20,10 @@ pub(crate) enum Credential {
     List,
     /// Create a credential and print its token
     Create {
-        /// Credential name, which also appears in the audit log
-        name: String,
-        /// Role to grant; repeatable
-        #[arg(long = "role", required = true, value_parser = crate::args::variant::<Role>(), value_name = "ROLE")]
-        roles: Vec<Role>,
-        /// Restrict the credential to this task hub, as --hub does; repeatable
-        #[arg(long = "for-hub", value_name = "HUB")]
-        hubs: Vec<String>,
-        /// App that workers with this credential belong to [default: the credential name]
-        #[arg(long)]
-        app: Option<String>,
+        #[command(flatten)]
+        op: Op<api::CreateCredential>,
         /// Lifetime of the credential, from 1h to 3650d
-        #[arg(long, alias = "valid", default_value = "90d", value_name = "DURATION")]
+        #[arg(long, default_value = "90d", value_name = "DURATION")]
         ttl: String,
         /// Authenticate with a client certificate for this name, signed by `tls.client_ca`, instead
         /// of a token
@@ -38,30 +31,7 @@ pub(crate) enum Credential {
         certificate: bool,
     },
     /// Revoke a credential. All nodes reject it within seconds
-    Revoke {
-        /// Credential name
-        name: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Role {
-    /// Read-only access
-    Viewer,
-    /// Fetch and complete work items
-    Worker,
-    /// Start and control instances
-    Client,
-    /// Manage task hubs and nodes, and purge data
-    Operator,
-    /// Run irreversible operations
-    RecoveryAdmin,
-    /// Manage credentials and read the audit log
-    SecurityAdmin,
-    /// Manage hosted services, which run code on the nodes
-    Deployer,
+    Revoke(Confirmed<api::RevokeCredential>),
 }
 
 const COLUMNS: &[Column<api::Credential>] = &[
@@ -80,38 +50,34 @@ impl Credential {
         match self {
             Self::List => {
                 let list = client.send(api::list_credentials()).await?;
-                output::show_list(&list, "credentials", &list.credentials, COLUMNS, global)?;
+                output::show_list(&list, "credentials", &list.credentials, COLUMNS, global)
             }
-            Self::Create { name, roles, hubs, app, ttl, certificate } => {
-                let hubs =
-                    if hubs.is_empty() && global.is_hub_typed { vec![global.hub.clone()] } else { hubs };
-                let scope = scope(&hubs, global)?;
+            Self::Create { mut op, ttl, certificate } => {
+                if op.body.hubs.is_empty() && global.is_hub_typed {
+                    op.body.hubs.push(global.hub.clone());
+                }
+                let scope = scope(&op.body.hubs, global)?;
                 let ttl = duration::parse_within(&ttl, duration::HOUR..=3_650 * duration::DAY)
                     .map_err(|why| Failed::usage(format!("--ttl must be from 1h to 3650d: {why}")))?;
-                let credential = api::NewCredential {
-                    name,
-                    hubs,
-                    app,
-                    roles: roles.into_iter().map(api::RoleName::from).collect(),
-                    expires_at: Some(format!("in {}s", ttl.as_secs())),
-                    proof: if certificate { api::AuthMethod::Certificate } else { api::AuthMethod::Token },
-                };
-                let created = client.send(api::create_credential(&credential)).await?;
+                op.body.expires_at = Some(format!("in {}s", ttl.as_secs()));
+                op.body.proof =
+                    if certificate { api::AuthMethod::Certificate } else { api::AuthMethod::Token };
+                let created = client.send(op.request()).await?;
                 output::print_token(created.token.as_deref(), &created.json, global)?;
                 if !certificate {
                     global.hint(&format!(
                         "this token is for {scope}; store it securely, it is shown only once"
                     ));
                 }
+                Ok(Exit::Done)
             }
-            Self::Revoke { name, consent } => {
-                consent.check(&format!("permanently revoke credential {name:?}"))?;
-                client.send(api::revoke_credential(&name)).await?;
-                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
-                global.hint(&format!("revoked credential {name}"));
+            Self::Revoke(Confirmed { op, consent }) => {
+                let name = &op.name;
+                let revoke = driver::send(op.request())
+                    .confirm(consent, format!("permanently revoke credential {name:?}"));
+                revoke.then(global, async |_| done(name, &format!("revoked credential {name}"), global)).await
             }
         }
-        Ok(Exit::Done)
     }
 }
 
@@ -129,28 +95,13 @@ fn scope(hubs: &[String], global: &Global) -> Result<String, Failed> {
     }
 }
 
-impl From<Role> for api::RoleName {
-    fn from(role: Role) -> Self {
-        match role {
-            Role::Viewer => Self::Viewer,
-            Role::Worker => Self::Worker,
-            Role::Client => Self::Client,
-            Role::Operator => Self::Operator,
-            Role::RecoveryAdmin => Self::RecoveryAdmin,
-            Role::SecurityAdmin => Self::SecurityAdmin,
-            Role::Deployer => Self::Deployer,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use clap::ValueEnum as _;
 
     #[test]
     fn roles_are_written_as_the_server_reads_them() {
-        let words: Vec<&str> =
-            Role::value_variants().iter().map(|role| api::RoleName::from(*role).as_str()).collect();
+        let words: Vec<&str> = api::RoleName::value_variants().iter().map(|role| role.as_str()).collect();
         let known = runtime::auth::ROLES.map(runtime::auth::role_name);
         assert_eq!(words, known);
     }

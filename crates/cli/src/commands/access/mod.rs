@@ -27,8 +27,8 @@ mod tests {
 
     #[test]
     fn credential_approval_shows_roles_by_name() {
-        let describe = |verb| detail(verb, "roles 1,5,9 hubs a,b");
-        assert_eq!(describe("create-credential"), "roles viewer,recovery-admin,9 hubs a,b");
-        assert_eq!(describe("break-lock"), "roles 1,5,9 hubs a,b", "a reason is shown as it was given");
+        let describe = |verb| detail(verb, "roles 1,5,99 hubs a,b");
+        assert_eq!(describe("create-credential"), "roles viewer,recovery-admin,99 hubs a,b");
+        assert_eq!(describe("break-lock"), "roles 1,5,99 hubs a,b", "a reason is shown as it was given");
     }
 }

@@ -1,18 +1,11 @@
 //! `outlast backup enable` and `disable`.
 
-use std::time::Duration;
-
 use clap::Args;
 
-use crate::args::{Global, duration};
-use crate::client::Client;
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
+use crate::args::Global;
+use crate::driver::{self, Consent};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
-
-/// Lets the server's own timeout report a slow store.
-pub(crate) const STORE_WAIT: Duration = Duration::from_secs(300);
 
 /// One hub, or the cluster default.
 #[derive(Debug, Args)]
@@ -22,27 +15,26 @@ struct Scope {
     #[arg(value_name = "HUB")]
     name: Option<String>,
     /// Change the cluster default, which new hubs and hubs that were never configured receive
-    #[arg(long)]
+    #[arg(long, conflicts_with = "allow_incomplete_backup")]
     default: bool,
 }
 
 impl Scope {
-    async fn set(
+    fn request(
         &self,
         spec: &api::BackupSpec,
         query: api::BackupChangeQuery,
-        global: &Global,
-    ) -> Result<Document<api::BackupChange>, Failed> {
-        let dry_run = query.dry_run;
-        let request = match &self.name {
+    ) -> api::Request<api::BackupChange> {
+        match &self.name {
             Some(hub) => api::set_backup(hub, &query, spec),
-            None => api::set_default_backup(&api::BackupDryRun { dry_run }, spec),
-        };
-        let change = Client::of(global).dry_if(dry_run).waiting(STORE_WAIT).send(request).await?;
-        output::show(&change, COLUMNS, global)?;
+            None => api::set_default_backup(&api::BackupDryRun { dry_run: query.dry_run }, spec),
+        }
+    }
+
+    fn show(&self, change: &Document<api::BackupChange>, global: &Global) -> Result<Exit, Failed> {
+        output::show(change, COLUMNS, global)?;
         change.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
-        hint_dry_run(dry_run, global);
-        if let (Some(hub), Some(before), false) = (&self.name, &change.before, dry_run)
+        if let (Some(hub), Some(before), true) = (&self.name, &change.before, change.applied)
             && change.after.as_ref().is_none_or(|after| after.url != before.url)
         {
             global.hint(&format!(
@@ -50,7 +42,7 @@ impl Scope {
                 api::shell_word(&before.url)
             ));
         }
-        Ok(change)
+        Ok(Exit::Done)
     }
 }
 
@@ -72,45 +64,30 @@ pub(super) fn location(location: Option<&api::BackupLocation>) -> String {
 pub(crate) struct Enable {
     #[command(flatten)]
     scope: Scope,
-    /// A location that every node can reach: `file:///DIRECTORY`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or
-    /// `gs://BUCKET/PREFIX`
-    #[arg(long, value_name = "URL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    to: String,
-    /// How far back restore points are kept, in whole days [default: unchanged, or 7d]
-    #[arg(long, value_name = "DURATION", value_parser = duration::days)]
-    keep: Option<u32>,
-    /// Back up to a bucket although the nodes have no encryption key
-    #[arg(long)]
-    allow_unencrypted: bool,
-    /// Move the backup even if the last writes cannot be uploaded to its former location
-    #[arg(long, conflicts_with = "default")]
-    allow_incomplete_backup: bool,
-    /// Validate the arguments without contacting the store or changing anything
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    spec: api::BackupSpec,
+    #[command(flatten)]
+    query: api::BackupChangeQuery,
 }
 
 impl Enable {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let spec =
-            api::BackupSpec { to: self.to, keep_days: self.keep, allow_unencrypted: self.allow_unencrypted };
-        let query = api::BackupChangeQuery {
-            dry_run: self.dry_run,
-            allow_incomplete_backup: self.allow_incomplete_backup,
+        let show = async |change: Document<api::BackupChange>| {
+            self.scope.show(&change, global)?;
+            if !change.inherited_by.is_empty() {
+                global.hint(&format!(
+                    "existing hubs that receive this default: {}",
+                    cell::list(&change.inherited_by)
+                ));
+            }
+            if let Some(hub) = self.scope.name.as_ref().filter(|_| change.applied) {
+                global.hint(&format!(
+                    "uploads run in the background; to wait for a restore point: outlast backup create {hub}"
+                ));
+            }
+            Ok(Exit::Done)
         };
-        let change = self.scope.set(&spec, query, global).await?;
-        if !change.inherited_by.is_empty() {
-            global.hint(&format!(
-                "existing hubs that receive this default: {}",
-                cell::list(&change.inherited_by)
-            ));
-        }
-        if let Some(hub) = self.scope.name.filter(|_| change.applied) {
-            global.hint(&format!(
-                "uploads run in the background; to wait for a restore point: outlast backup create {hub}"
-            ));
-        }
-        Ok(Exit::Done)
+        driver::send(self.scope.request(&self.spec, self.query)).then(global, show).await
     }
 }
 
@@ -119,35 +96,26 @@ impl Enable {
 pub(crate) struct Disable {
     #[command(flatten)]
     scope: Scope,
-    /// Disable the backup even if the last writes cannot be uploaded to it
-    #[arg(long, conflicts_with = "default")]
-    allow_incomplete_backup: bool,
-    /// Show the change without making it
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    query: api::BackupChangeQuery,
     #[command(flatten)]
     consent: Consent,
 }
 
 impl Disable {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        if !self.dry_run {
-            let what = self
-                .scope
-                .name
-                .as_ref()
-                .map_or_else(|| "new task hubs".to_owned(), |hub| format!("task hub {hub:?}"));
-            self.consent.check(&format!("stop backing up {what}"))?;
-        }
-        let query = api::BackupChangeQuery {
-            dry_run: self.dry_run,
-            allow_incomplete_backup: self.allow_incomplete_backup,
+        let Self { scope, query, consent } = self;
+        let what =
+            scope.name.as_ref().map_or_else(|| "new task hubs".to_owned(), |hub| format!("task hub {hub:?}"));
+        let show = async |change| {
+            scope.show(&change, global)?;
+            if scope.default {
+                global.hint("existing hubs keep their backup");
+            }
+            Ok(Exit::Done)
         };
-        self.scope.set(&api::BackupSpec::default(), query, global).await?;
-        if self.scope.default {
-            global.hint("existing hubs keep their backup");
-        }
-        Ok(Exit::Done)
+        let request = scope.request(&api::BackupSpec::default(), query);
+        driver::send(request).confirm(consent, format!("stop backing up {what}")).then(global, show).await
     }
 }
 
@@ -156,7 +124,7 @@ mod tests {
     #[test]
     fn retention_is_never_rounded() {
         assert_eq!(
-            ["7d", "48h", "36h", "7", "0d"].map(|it| super::duration::days(it).ok()),
+            ["7d", "48h", "36h", "7", "0d"].map(|it| api::args::duration::days(it).ok()),
             [Some(7), Some(2), None, None, None]
         );
     }

@@ -1,33 +1,12 @@
 //! `outlast backup diff`.
 
-use clap::Args;
+use api::Operation as _;
 use serde::Serialize;
 
-use super::source::Source;
-use super::{print_report, progress};
+use super::progress;
 use crate::args::{Form, Global};
-use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, FormatOptions, cell, column};
-
-/// Arguments of `outlast backup diff`.
-#[derive(Debug, Args)]
-pub(crate) struct Diff {
-    /// Task hub name
-    #[arg(value_name = "HUB")]
-    name: String,
-    #[command(flatten)]
-    source: Source,
-    /// Compare with this task hub [default: the same hub]
-    #[arg(long, value_name = "HUB")]
-    against_hub: Option<String>,
-    /// Compare with this restore point, which may be "latest" [default: the live state]
-    #[arg(long, value_name = "TIME")]
-    against_at: Option<String>,
-    /// How many instances and how many entities to name, up to 1000 [default: 20; all with -o ids]
-    #[arg(long, value_name = "COUNT")]
-    samples: Option<usize>,
-}
 
 /// The most that the server names.
 const SAMPLES_MAX: usize = 1000;
@@ -63,49 +42,49 @@ fn point(requested: Option<&str>, at: &str) -> String {
     }
 }
 
-impl Diff {
-    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, source, against_hub, against_at, samples } = self;
-        let needs_all = global.output == Form::Ids && samples.is_none();
-        let samples = if needs_all { Some(SAMPLES_MAX) } else { samples };
-        let request = api::DiffRequest { source: source.body(), against_hub, against_at, samples };
-        let start = api::diff_backup(&name, &request);
-        let result = progress::run_task(&Client::of(global).dry_if(true), start, "comparing", global).await?;
-        let diff = progress::part(&result, "diff", result.diff.as_ref())?;
-        let before = point(request.source.at.as_deref(), &diff.point.at);
-        let after = diff
-            .against_at
-            .as_ref()
-            .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
-        let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
-        let collections = diff.collections.as_ref().map(|found| ("collections", found));
-        let kinds = Vec::from_iter(
-            [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections),
+pub(super) async fn run(mut op: api::DiffBackup, global: &Global) -> Result<Exit, Failed> {
+    let needs_all = matches!(global.output, Form::Ids | Form::Csv) && op.body.samples.is_none();
+    if needs_all {
+        op.body.samples = Some(SAMPLES_MAX);
+    }
+    let result = progress::run_task(op.request(), "comparing", global).await?;
+    let api::DiffBackup { hub: name, body: request } = op;
+    let diff = progress::part(&result, "diff", result.diff.as_ref())?;
+    let before = point(request.source.at.as_deref(), &diff.point.at);
+    let after = diff
+        .against_at
+        .as_ref()
+        .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
+    let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
+    let collections = diff.collections.as_ref().map(|found| ("collections", found));
+    let kinds = Vec::from_iter(
+        [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections),
+    );
+    let is_cut = |it: &api::Differences| it.removed + it.changed + it.added > it.samples.len() as u64;
+    if let Some((kind, _)) = kinds.iter().find(|(_, found)| needs_all && is_cut(found)) {
+        return Err(Failed::local(format!("more {kind} differ than can be listed"))
+            .next(format!("pass --samples {SAMPLES_MAX} for a part of them, or compare a shorter period")));
+    }
+    if global.output == Form::Csv {
+        let rows = kinds.iter().flat_map(|(_, found)| &found.samples).cloned().map(Document::new);
+        diff.point.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
+        return output::show_rows(&Document::list("differences", rows.collect()), COLUMNS, global);
+    }
+    for (kind, found) in kinds {
+        let api::Differences { unchanged, added, removed, changed, samples } = found;
+        let count = removed + changed + added;
+        text += &format!(
+            "\n{kind}: {removed} removed, {changed} changed, {added} added, {unchanged} unchanged\n"
         );
-        let is_cut = |it: &api::Differences| it.removed + it.changed + it.added > it.samples.len() as u64;
-        if let Some((kind, _)) = kinds.iter().find(|(_, found)| needs_all && is_cut(found)) {
-            return Err(Failed::local(format!("more {kind} differ than can be listed")).next(format!(
-                "pass --samples {SAMPLES_MAX} for a part of them, or compare a shorter period"
-            )));
-        }
-        for (kind, found) in kinds {
-            let api::Differences { unchanged, added, removed, changed, samples } = found;
-            let count = removed + changed + added;
-            text += &format!(
-                "\n{kind}: {removed} removed, {changed} changed, {added} added, {unchanged} unchanged\n"
-            );
-            text += &sample_table(samples, count, COLUMNS);
-            if global.output == Form::Ids {
-                output::print(&String::from_iter(samples.iter().map(|it| cell::plain(&it.id) + "\n")))?;
-                if count > samples.len() as u64 {
-                    global.hint(&format!(
-                        "listed {} of {count} {kind} that differ; see --samples",
-                        samples.len()
-                    ));
-                }
+        text += &sample_table(samples, count, COLUMNS);
+        if global.output == Form::Ids {
+            output::print(&String::from_iter(samples.iter().map(|it| cell::plain(&it.id) + "\n")))?;
+            if count > samples.len() as u64 {
+                global
+                    .hint(&format!("listed {} of {count} {kind} that differ; see --samples", samples.len()));
             }
         }
-        diff.point.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
-        print_report(&text, &diff.json, global).map(|()| Exit::Done)
     }
+    diff.point.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
+    output::print_report(&text, &diff.json, global)
 }

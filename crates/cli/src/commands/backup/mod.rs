@@ -6,17 +6,15 @@ mod expire;
 pub(crate) mod omissions;
 pub(crate) mod progress;
 pub(super) mod replay;
-pub(crate) mod source;
 mod status;
 
+use api::Operation as _;
 use clap::Subcommand;
 use runtime::observe::codes;
 
-pub(super) use self::config::STORE_WAIT;
-use self::source::{Location, Source};
 use super::restore::jobs;
-use crate::args::{Form, Global};
-use crate::client::Client;
+use crate::args::{Confirmed, Global, Op};
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column, id_column, wide};
 
@@ -28,25 +26,9 @@ pub(crate) enum Backup {
     /// Stop backing up a task hub. Its archive stays in the store
     Disable(config::Disable),
     /// Wait until everything acknowledged so far is restorable, and print the restore point
-    Create {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        /// Also upload a new snapshot, so that a restore needs no older objects
-        #[arg(long)]
-        snapshot: bool,
-        /// The store is lost, not just unmounted: set up a new one at the same URL
-        #[arg(long)]
-        new_store: bool,
-    },
+    Create(Op<api::CreateBackup>),
     /// List the time ranges that can be restored, and the gaps between them
-    List {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        #[command(flatten)]
-        location: Location,
-    },
+    List(Op<api::ListArchives>),
     /// Show the current RPO, the last verification, freezes and problems
     Status {
         /// Task hub name [default: all hubs]
@@ -54,29 +36,20 @@ pub(crate) enum Backup {
         name: Option<String>,
     },
     /// Read every object of a backup, and restore one point into scratch files on the server
-    Verify {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        #[command(flatten)]
-        source: Source,
-    },
+    Verify(Op<api::VerifyBackup>),
     /// Compare a restore point with the live hub, another restore point or another hub
-    Diff(diff::Diff),
+    Diff(Op<api::DiffBackup>),
     /// Resubmit archived client commands, such as those that a restore rolled back
     Replay(replay::Replay),
     /// Delete archives that a task hub no longer writes
-    Expire(expire::Expire),
+    Expire(Confirmed<api::ExpireArchives>),
     /// List running restores and the receipts of recent ones
     Restores {
         /// Show this restore in full
         id: Option<u32>,
     },
     /// Cancel a running restore. A hub that it was to replace is thawed
-    Cancel {
-        /// Restore id, from `outlast backup restores`
-        id: u32,
-    },
+    Cancel(Op<api::CancelRestore>),
 }
 
 const POINT: &[Column<api::RestorePoint>] = &[
@@ -93,19 +66,11 @@ impl Backup {
         match self {
             Self::Enable(enable) => enable.run(global).await,
             Self::Disable(disable) => disable.run(global).await,
-            Self::Create { name, snapshot, new_store } => {
-                show_point(
-                    api::create_backup(&name, &api::CreateBackupQuery { snapshot, new_store }),
-                    "uploading",
-                    global,
-                )
-                .await
-            }
-            Self::List { name, location } => status::list(&name, location, global).await,
+            Self::Create(op) => show_point(op.request(), "uploading", global).await,
+            Self::List(op) => status::list(&op, global).await,
             Self::Status { name } => status::status(name, global).await,
-            Self::Verify { name, source } => {
-                let verified =
-                    show_point(api::verify_backup(&name, &source.body()), "verifying", global).await;
+            Self::Verify(op) => {
+                let verified = show_point(op.request(), "verifying", global).await;
                 verified.map_err(|failed| {
                     let is_damage = failed.is(&codes::BACKUP_DAMAGED);
                     failed.not_happened(if is_damage {
@@ -116,10 +81,12 @@ impl Backup {
                 })
             }
             Self::Replay(replay) => replay.run(global).await,
-            Self::Expire(expire) => expire.run(global).await,
-            Self::Diff(diff) => diff.run(global).await,
+            Self::Expire(Confirmed { op, consent }) => {
+                driver::run(&op.0, op.body.dry_run, consent, global).await
+            }
+            Self::Diff(op) => diff::run(op.0, global).await,
             Self::Restores { id } => jobs::show(id, global).await,
-            Self::Cancel { id } => jobs::cancel(id, global).await,
+            Self::Cancel(op) => jobs::cancel(&op, global).await,
         }
     }
 }
@@ -129,7 +96,7 @@ async fn show_point(
     label: &str,
     global: &Global,
 ) -> Result<Exit, Failed> {
-    let result = progress::run_task(&Client::of(global).dry_if(true), start, label, global).await?;
+    let result = progress::run_task(start, label, global).await?;
     let point = progress::part(&result, "point", result.point.as_ref())?;
     output::show(&point, POINT, global)?;
     if let Some(instances) = point.instances {
@@ -139,13 +106,4 @@ async fn show_point(
     }
     point.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
     Ok(Exit::Done)
-}
-
-/// Prints a report that consists of several tables, or else its JSON.
-pub(crate) fn print_report(text: &str, json: &serde_json::Value, global: &Global) -> Result<(), Failed> {
-    if is_table(global) { output::print(text) } else { output::print_done(json, global) }
-}
-
-pub(crate) fn is_table(global: &Global) -> bool {
-    matches!(global.output, Form::Table | Form::Wide)
 }

@@ -2,7 +2,6 @@
 
 use api::Omission;
 
-use super::is_table;
 use crate::args::Global;
 use crate::failed::Failed;
 use crate::output::{self, cell};
@@ -22,7 +21,7 @@ pub(crate) fn text(title: &str, omissions: &[Omission]) -> String {
 
 /// Prints the section after a table. The JSON formats have the same facts as fields.
 pub(crate) fn print(title: &str, omissions: &[Omission], global: &Global) -> Result<(), Failed> {
-    if is_table(global) {
+    if global.is_table() {
         return output::print(&text(title, omissions));
     }
     if !omissions.is_empty() {

@@ -80,18 +80,17 @@ pub(crate) async fn follow_job<T>(
     }
 }
 
-/// Starts a task and returns its result. Pass a dry-run client if the task changes no hub.
+/// Starts a task and returns its result.
 pub(crate) async fn run_task(
-    client: &Client,
     start: api::Request<api::BackupTask>,
     label: &str,
     global: &Global,
 ) -> Result<Document<api::BackupTaskResult>, Failed> {
-    let path = start.path.clone();
-    follow_task(client, &client.send(start).await?.id, label, global).await.map_err(|failed| {
+    let (client, path, is_dry_run) = (Client::of(global), start.path.clone(), start.is_dry_run);
+    follow_task(&client, &client.send(start).await?.id, label, global).await.map_err(|failed| {
         let is_interrupted = failed.is(&codes::UNAVAILABLE) || failed.is(&codes::BACKUP_TASK_NOT_FOUND);
         let failed = failed.with_hub_of(&path);
-        if is_interrupted && !client.is_dry_run() {
+        if is_interrupted && !is_dry_run {
             failed.after_change("the operation had started, and may be applied in part".to_owned())
         } else {
             failed

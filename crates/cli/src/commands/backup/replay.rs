@@ -2,19 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use api::{Omission, ReplayKind, ReplayOutcome, ReplayReceipt, ReplayRequest};
+use api::{Omission, ReplayOutcome, ReplayReceipt, ReplayRequest};
 use clap::Args;
 
-use super::source::Location;
-use super::{is_table, omissions, progress};
-use crate::args::{Global, choice};
-use crate::client::Client;
-use crate::commands::consent::Consent;
+use super::{omissions, progress};
+use crate::args::Global;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
-const KINDS: &[&str] =
-    &["start", "raise", "signal", "suspend", "resume", "terminate", "restart", "rewind", "purge"];
 /// A confirmation names ranges instead of more positions than this.
 const POSITIONS_MAX: usize = 10_000;
 
@@ -31,7 +27,7 @@ pub(crate) struct Replay {
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     #[command(flatten)]
-    location: Location,
+    location: api::ArchiveQuery,
     /// Attest that no node was restored from a copy or snapshot at the restarts that `backup list` reports
     #[arg(long)]
     attest_latest_disk: bool,
@@ -42,24 +38,8 @@ pub(crate) struct Replay {
 /// Chooses among the commands of a window. `outlast link replay` has the same flags.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
-    /// Only this instance or entity. Can be repeated
-    #[arg(long, value_name = "ID")]
-    instance: Vec<String>,
-    /// Only these kinds [default: start,raise,signal]
-    #[arg(long, value_delimiter = ',', value_parser = choice::<ReplayKind>(KINDS))]
-    kind: Vec<ReplayKind>,
-    /// Only these positions of an earlier listing
-    #[arg(long, value_delimiter = ',')]
-    position: Vec<String>,
-    /// Also resubmit commands whose original the hub already contains, and with --position those that were refused
-    #[arg(long)]
-    again: bool,
-    /// Submit the commands to another task hub
-    #[arg(long, value_name = "HUB")]
-    into: Option<String>,
-    /// List the commands, and submit none
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    request: ReplayRequest,
     #[command(flatten)]
     consent: Consent,
 }
@@ -75,57 +55,82 @@ const COLUMNS: &[Column<api::ReplayedCommand>] = &[
 ];
 
 impl Replay {
-    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let window = ReplayRequest {
+    pub(super) async fn run(mut self, global: &Global) -> Result<Exit, Failed> {
+        self.selection.request = ReplayRequest {
             since: self.since,
             until: self.until,
             from: self.location.from,
             archive: self.location.archive,
             attest_latest_disk: self.attest_latest_disk,
-            ..ReplayRequest::default()
+            ..self.selection.request
         };
-        self.selection.replay(&self.name, window, global).await
+        self.selection.replay(&self.name, None, global).await
     }
 }
 
 impl Selection {
+    /// `failover` is the number of the receipt whose lost requests are the window.
     pub(crate) async fn replay(
         self,
         hub: &str,
-        window: ReplayRequest,
+        failover: Option<u64>,
         global: &Global,
     ) -> Result<Exit, Failed> {
-        let request = ReplayRequest {
-            into: self.into,
-            instances: self.instance,
-            again: self.again,
-            // Only for positions that the operator has named. Those of a confirmation are a filter.
-            allow_newer_targets: self.again
-                && !self.position.is_empty()
-                && self.kind.iter().any(|it| it.controls_instance()),
-            kinds: self.kind,
-            positions: self.position,
-            dry_run: self.dry_run || !self.consent.is_given(),
-            ..window
-        };
-        let first = send(hub, &request, global).await?;
-        let pending = first.commands.iter().filter(|it| it.outcome == ReplayOutcome::Pending);
-        let positions: Vec<_> = pending.map(|it| it.position.clone()).collect();
-        if self.dry_run || !request.dry_run || positions.is_empty() {
-            return show(&first, global).map(|exit| if self.dry_run { Exit::Done } else { exit });
+        let Self { request, consent } = self;
+        // Only for positions that the operator has named. Those of a confirmation are a filter.
+        let allow_newer_targets = request.again
+            && !request.positions.is_empty()
+            && request.kinds.iter().any(|it| it.controls_instance());
+        let request = ReplayRequest { allow_newer_targets, failover, ..request };
+        driver::run(&Resubmission { hub, request: &request, consent }, request.dry_run, consent, global).await
+    }
+}
+
+struct Resubmission<'a> {
+    hub: &'a str,
+    request: &'a ReplayRequest,
+    consent: Consent,
+}
+
+impl Change for Resubmission<'_> {
+    /// The listing. With `--yes`, nobody reads one.
+    type Plan = Option<Document<ReplayReceipt>>;
+    type Started = Document<ReplayReceipt>;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        if self.consent.is_given() && !self.request.dry_run {
+            return Ok(None);
         }
-        if is_table(global) {
-            show(&first, global)?;
+        send(self.hub, &ReplayRequest { dry_run: true, ..self.request.clone() }, global).await.map(Some)
+    }
+
+    async fn report(&self, listing: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        let exit = listing.map(|it| show(&it, global)).transpose()?;
+        Ok(exit.filter(|_| !self.request.dry_run).unwrap_or(Exit::Done))
+    }
+
+    fn review(&self, listing: &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        let Some(listing) = listing else { return Ok(Review::Proceed) };
+        let count = pending(listing).len();
+        if count == 0 {
+            return Ok(Review::NothingToDo);
         }
-        self.consent.check(&format!("resubmit {} commands to task hub {:?}", positions.len(), first.hub))?;
+        if global.is_table() {
+            show(listing, global)?;
+        }
+        Ok(Review::Confirm(format!("resubmit {count} commands to task hub {:?}", listing.hub)))
+    }
+
+    async fn apply(&self, listing: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        let Some(first) = listing else { return send(self.hub, self.request, global).await };
         // Submits exactly what the operator saw, although the archive may have grown.
-        let positions = match positions.len() {
-            ..=POSITIONS_MAX => positions,
-            _ if request.positions.is_empty() => as_ranges(&positions),
-            _ => request.positions.clone(),
+        let positions = match pending(&first) {
+            positions if positions.len() <= POSITIONS_MAX => positions,
+            positions if self.request.positions.is_empty() => as_ranges(&positions),
+            _ => self.request.positions.clone(),
         };
-        let confirmed = ReplayRequest { since: first.since.clone(), positions, dry_run: false, ..request };
-        let mut receipt = send(hub, &confirmed, global).await?.value;
+        let confirmed = ReplayRequest { since: first.since.clone(), positions, ..self.request.clone() };
+        let mut receipt = send(self.hub, &confirmed, global).await?.value;
         // The positions have hidden what the first listing could not replay.
         receipt.commands.extend(first.commands.iter().filter(|it| it.error.is_some()).cloned());
         receipt.complete &= first.complete;
@@ -133,8 +138,18 @@ impl Selection {
         (receipt.unsupported, receipt.other_kinds) = (first.value.unsupported, first.value.other_kinds);
         let mut receipt = Document::new(receipt);
         receipt.annotate("schema", api::SCHEMA);
+        Ok(receipt)
+    }
+
+    async fn follow(&self, receipt: Self::Started, global: &Global) -> Result<Exit, Failed> {
         show(&receipt, global)
     }
+}
+
+/// The positions of the commands that a replay would submit.
+fn pending(listing: &ReplayReceipt) -> Vec<String> {
+    let pending = listing.commands.iter().filter(|it| it.outcome == ReplayOutcome::Pending);
+    pending.map(|it| it.position.clone()).collect()
 }
 
 /// For each log, the range through its last position.
@@ -148,8 +163,7 @@ async fn send(
     request: &ReplayRequest,
     global: &Global,
 ) -> Result<Document<ReplayReceipt>, Failed> {
-    let client = Client::of(global).dry_if(request.dry_run);
-    let result = progress::run_task(&client, api::replay_backup(hub, request), "replaying", global).await?;
+    let result = progress::run_task(api::replay_backup(hub, request), "replaying", global).await?;
     progress::part(&result, "replay", result.replay.as_ref())
 }
 

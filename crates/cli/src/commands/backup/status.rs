@@ -1,9 +1,9 @@
 //! `outlast backup status` and `list`.
 
+use api::Operation as _;
 use serde::Serialize;
 
-use super::config::{STORE_WAIT, location};
-use super::source::Location;
+use super::config::location;
 use crate::args::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
@@ -74,14 +74,14 @@ const RANGES: &[Column<Row>] = &[
     column("CHECKED", |it, _| cell::plain(&it.checked)),
 ];
 
-/// The part of a range that the server has not checked, and the rest. An older server does not report its check.
+/// The part of a range that the server has not checked, and the rest.
 fn split(
     range: &api::TimeRange,
     check: Option<&api::ArchiveCheck>,
 ) -> (Option<api::TimeRange>, Option<api::TimeRange>) {
     let time = |text: &str| text.parse::<jiff::Timestamp>().ok();
     let part = |from: &str, to: &str| Some(api::TimeRange { from: from.to_owned(), to: to.to_owned() });
-    match check.map_or(Some(&range.from), |it| it.from.as_ref()) {
+    match check.and_then(|it| it.from.as_ref()) {
         Some(from) if time(from) <= time(&range.from) => (None, Some(range.clone())),
         Some(from) if time(from) <= time(&range.to) => (part(&range.from, from), part(from, &range.to)),
         Some(_) | None => (Some(range.clone()), None),
@@ -109,18 +109,11 @@ fn rows(archive: &api::BackupArchive) -> Vec<Row> {
     rows
 }
 
-pub(super) async fn list(
-    hub: &str,
-    Location { from, archive }: Location,
-    global: &Global,
-) -> Result<Exit, Failed> {
-    let list = Client::of(global)
-        .waiting(STORE_WAIT)
-        .send(api::list_archives(hub, &api::ArchiveQuery { from, archive, presence_only: None }))
-        .await?;
+pub(super) async fn list(op: &api::ListArchives, global: &Global) -> Result<Exit, Failed> {
+    let (hub, list) = (&op.hub, Client::of(global).send(op.request()).await?);
     let rows = Vec::from_iter(list.archives.iter().rev().flat_map(rows).map(Document::new));
     output::print(&output::format_list(&list.json, &rows, RANGES, &FormatOptions::of(global)))?;
-    for record in list.history.iter().filter(|_| list.history.len() > 1 && super::is_table(global)) {
+    for record in list.history.iter().filter(|_| list.history.len() > 1 && global.is_table()) {
         let api::BackupHistoryRecord { at, cause, archive, cluster, parent, restored_to, moved_to } = record;
         let mut line = format!("{at} {cause}: archive {archive} of cluster {cluster}");
         line.extend(parent.as_ref().map(|it| format!(", from {it}")));
@@ -132,7 +125,7 @@ pub(super) async fn list(
         global.hint(&format!("{} holds no backup of {hub:?}", list.url));
     }
     for archive in &list.archives {
-        if let Some(checked) = archive.checked.as_ref().filter(|_| super::is_table(global)) {
+        if let Some(checked) = archive.checked.as_ref().filter(|_| global.is_table()) {
             global.hint(&cell::plain(&format!("{}: {}", archive.archive, checked.summary())));
         }
         for warning in &archive.warnings {
@@ -152,9 +145,9 @@ mod tests {
         let states = |ranges, gaps| {
             let (ranges, gaps) =
                 (vec![api::TimeRange::default(); ranges], vec![api::TimeRange::default(); gaps]);
-            cell::list(
-                rows(&api::BackupArchive { ranges, gaps, ..Default::default() }).iter().map(|row| row.state),
-            )
+            let checked = Some(api::ArchiveCheck { from: Some(String::new()), ..Default::default() });
+            let archive = api::BackupArchive { ranges, gaps, checked, ..Default::default() };
+            cell::list(rows(&archive).iter().map(|row| row.state))
         };
         assert_eq!([states(2, 1), states(0, 0)], ["restorable, gap, restorable", "incomplete"]);
     }

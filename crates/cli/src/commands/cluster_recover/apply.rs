@@ -10,8 +10,8 @@ use serde_json::json;
 use super::{check_dead, read, refused, text};
 use crate::args::Global;
 use crate::commands::config::Directory;
-use crate::commands::consent::Consent;
-use crate::commands::{doctor, hint_dry_run};
+use crate::commands::doctor;
+use crate::driver::{self, Consent, hint_dry_run};
 use crate::failed::{Exit, Failed};
 use crate::output::{cell, note};
 
@@ -44,8 +44,10 @@ impl Apply {
         if is_new && !self.dry_run && !self.consent.is_given() {
             note(&text::plan(summary, global));
             let dead = cell::list(summary.dead.iter().map(|it| &it.name));
-            self.consent
-                .check(&format!("replace the catalog and permanently expel the dead nodes ({dead})"))?;
+            driver::confirm_offline(
+                self.consent,
+                &format!("replace the catalog and permanently expel the dead nodes ({dead})"),
+            )?;
         }
         if is_new && check_dead(&plan, config.as_deref(), global)? != Exit::Done {
             return Ok(Exit::Interrupted);
@@ -84,7 +86,10 @@ fn next_steps(summary: &Summary, node: &str, data: &Path, config: Option<&Path>)
         "start each survivor, without --join:  outlast serve --data {}{config}",
         text::quoted(data)
     ));
-    steps.push("watch the partitions recover:  outlast recovery status".to_owned());
+    steps.push(format!(
+        "get the next command:  outlast recovery status --data {}{config}",
+        text::quoted(data)
+    ));
     steps.extend(hub_steps(&summary.missed, &summary.decisions, summary.survivors.len()));
     steps.push("join new nodes, and delete the plan and the reports".to_owned());
     (1..).zip(steps).fold("\nnext:".to_owned(), |text, (number, step)| format!("{text}\n  {number}. {step}"))

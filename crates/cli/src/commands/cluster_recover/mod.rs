@@ -17,7 +17,7 @@ use runtime::observe::codes;
 use serde_json::json;
 
 use super::config::{self, Directory};
-use super::{ask, doctor};
+use super::{ask, doctor, runnable};
 use crate::args::{Global, text_file};
 use crate::failed::{Exit, Failed};
 
@@ -47,12 +47,12 @@ pub(crate) struct Inspect {
 
 /// Arguments of `outlast cluster recover plan`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("survivors").args(["data", "report"]).required(true).multiple(true)))]
+#[command(group(ArgGroup::new("survivors").args(["data", "report", "config"]).required(true).multiple(true)))]
 pub(crate) struct MakePlan {
-    /// Data directory of a stopped survivor on this machine. Repeatable
+    /// Data directory of a stopped survivor on this machine [default: that of --config, unless there is a --report]
     #[arg(long, value_name = "DIR")]
     data: Vec<PathBuf>,
-    /// Report of a stopped survivor, from `cluster recover inspect --out`. Repeatable
+    /// Report of a stopped survivor, from `cluster recover inspect --out`
     #[arg(long, value_name = "FILE")]
     report: Vec<PathBuf>,
     /// Nodes that you attest can never run again, separated by commas
@@ -61,7 +61,7 @@ pub(crate) struct MakePlan {
     /// Accept writes before the recovered partitions have their minimum number of replicas
     #[arg(long)]
     accept_single_copy: bool,
-    /// Give up a task hub that cannot be recovered: remove it, and quarantine what is left of it. Repeatable
+    /// Give up a task hub that cannot be recovered: remove it, and quarantine what is left of it
     #[arg(long, value_name = "HUB")]
     abandon: Vec<String>,
     /// Let nodes without an encryption key continue the backups in plaintext
@@ -105,12 +105,16 @@ impl Inspect {
 }
 
 impl MakePlan {
-    fn run(self, global: &Global) -> Result<Exit, Failed> {
+    fn run(mut self, global: &Global) -> Result<Exit, Failed> {
+        let config = config::load(config::loader(Profile::Serve, self.config.as_deref())?)?.config;
+        if self.data.is_empty() && self.report.is_empty() {
+            self.data.push(config.node.data_dir);
+        }
         let remote = self.report.iter().map(|file| read(file, Report::decode));
         let reports = remote
             .chain(self.data.iter().map(|data| inspect(data, global)))
             .collect::<Result<Vec<_>, _>>()?;
-        let backup = config::load(config::loader(Profile::Serve, self.config.as_deref())?)?.config.backup;
+        let backup = config.backup;
         let encryption = if backup.encryption_key_file.is_some() && !self.allow_unencrypted {
             Some(offline::Encryption::Required)
         } else {
@@ -135,12 +139,19 @@ impl MakePlan {
         text::show(json!(plan.summary), (&plan.summary.id, &text::plan(&plan.summary, global)), global)?;
         global.hint(&match &self.out {
             Some(out) => {
-                let local = self.data.iter().map(|it| format!(" --data {}", text::quoted(it)));
-                let remote =
-                    self.report.first().map(|_| "  # on each other machine, with its --data".to_owned());
+                // The file is that of one node.
+                let config = self.config.as_ref().filter(|_| self.data.len() == 1);
+                let config = config.map(|it| format!(" --config {}", text::quoted(it))).unwrap_or_default();
+                let apply = format!("outlast cluster recover apply --plan {}", text::quoted(out));
+                let local = self.data.iter().map(|it| format!("{apply} --data {}{config}", text::quoted(it)));
+                let remote = self
+                    .report
+                    .first()
+                    .map(|_| format!("{apply}  # on each other machine, with its --config"));
                 let lines = local
+                    .map(|it| runnable::complete(&it, global))
                     .chain(remote)
-                    .map(|it| format!("\n  outlast cluster recover apply --plan {}{it}", text::quoted(out)));
+                    .map(|it| format!("\n  {it}"));
                 format!(
                     "\nnothing was changed yet. Keep the plan secret, and run on every survivor:{}",
                     String::from_iter(lines)

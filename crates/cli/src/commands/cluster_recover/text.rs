@@ -33,7 +33,7 @@ pub(super) fn show(mut json: Value, (id, text): (&str, &str), global: &Global) -
     json["schema"] = api::SCHEMA.into();
     match global.output {
         Form::Json | Form::Jsonl => output::print_done(&json, global),
-        Form::Table | Form::Wide => output::print(text),
+        Form::Table | Form::Wide | Form::Csv => output::print(text),
         Form::Ids => output::print(&format!("{id}\n")),
     }
 }

@@ -1,10 +1,11 @@
 //! `outlast dictionary`: reads and writes the entries of reliable dictionaries.
 
 use api::TransactionVerb;
+use api::args::not_empty;
 use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 
-use super::{COLLECTIONS, Listing, Partition, VALUE_CHARS_MAX, json_line, not_empty, print_item, write};
+use super::{COLLECTIONS, Listing, VALUE_CHARS_MAX, items, json_line, print_item, write};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::instance::local::{Local, hint_age};
@@ -53,7 +54,7 @@ pub(crate) enum Dictionary {
         #[arg(long, requires = "name")]
         prefix: Option<String>,
         #[command(flatten)]
-        partition: Partition,
+        partition: api::PartitionChoice,
         #[command(flatten)]
         listing: Listing,
     },
@@ -69,7 +70,7 @@ pub(crate) struct Entry {
     #[arg(value_parser = not_empty())]
     key: String,
     #[command(flatten)]
-    partition: Partition,
+    partition: api::PartitionChoice,
 }
 
 const ENTRIES: &[Column<api::CollectionItem>] = &[
@@ -85,8 +86,7 @@ impl Dictionary {
         let hub = &global.hub;
         match self {
             Self::Get { entry, local } => {
-                let request =
-                    api::show_dictionary_entry(hub, &entry.name, &entry.key, &entry.partition.choice());
+                let request = api::show_dictionary_entry(hub, &entry.name, &entry.key, &entry.partition);
                 let item = Client::of(global).send(local.apply(request)).await?;
                 hint_age(item.as_of.as_ref(), global);
                 print_item(&item, global)
@@ -102,7 +102,8 @@ impl Dictionary {
             }
             Self::List { name: Some(name), prefix, partition, listing } => {
                 let request = |page| {
-                    let query = api::CollectionItemQuery { prefix: prefix.clone(), ..partition.items(page) };
+                    let query =
+                        api::CollectionItemQuery { prefix: prefix.clone(), ..items(&partition, page) };
                     api::list_dictionary_entries(hub, &name, &query)
                 };
                 listing.show(request, ENTRIES, global).await
@@ -128,6 +129,6 @@ impl Entry {
             let version = if_version.filter(|it| it != "absent");
             operations.insert(0, api::TransactionOperation { version, ..check });
         }
-        api::transact(hub, &self.partition.choice(), &api::Transaction { operations, ..Default::default() })
+        api::transact(hub, &self.partition, &api::Transaction { operations, ..Default::default() })
     }
 }

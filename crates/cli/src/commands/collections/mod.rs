@@ -15,32 +15,19 @@ use crate::output::{self, Column, Document, cell, column};
 /// Characters of a value in a table cell.
 const VALUE_CHARS_MAX: usize = 60;
 
-/// Selects a partition.
-#[derive(Debug, Args)]
-pub(crate) struct Partition {
-    /// Partition number [default: 0; lists cover all partitions]
-    #[arg(long, value_name = "NUMBER", requires = "name")]
-    partition: Option<u32>,
-    /// Use the partition that this text is hashed to
-    #[arg(long, value_name = "TEXT", requires = "name", conflicts_with = "partition")]
-    partition_key: Option<String>,
-}
-
-impl Partition {
-    fn choice(&self) -> api::PartitionChoice {
-        api::PartitionChoice { partition: self.partition, partition_key: self.partition_key.clone() }
-    }
-
-    fn items(&self, api::PageQuery { limit, cursor }: api::PageQuery) -> api::CollectionItemQuery {
-        let api::PartitionChoice { partition, partition_key } = self.choice();
-        api::CollectionItemQuery { partition, partition_key, limit, cursor, ..Default::default() }
-    }
+/// Selects a page of the items in the chosen partition.
+fn items(
+    choice: &api::PartitionChoice,
+    api::PageQuery { limit, cursor }: api::PageQuery,
+) -> api::CollectionItemQuery {
+    let api::PartitionChoice { partition, partition_key } = choice.clone();
+    api::CollectionItemQuery { partition, partition_key, limit, cursor, ..Default::default() }
 }
 
 /// Options of the `list` commands.
 #[derive(Debug, Args)]
 pub(crate) struct Listing {
-    /// Maximum number of rows [default: 100; all with -o ids or -o jsonl]
+    /// Maximum number of rows [default: 100; all with -o csv, ids or jsonl]
     #[arg(long, value_parser = at_least_one())]
     limit: Option<usize>,
     /// List all rows
@@ -89,11 +76,6 @@ const COLLECTIONS: &[Column<api::Collection>] = &[
     column("MODIFIED", |it, look| cell::time(&it.modified_at, look)),
 ];
 
-/// An empty path segment would select another route.
-fn not_empty() -> clap::builder::NonEmptyStringValueParser {
-    clap::builder::NonEmptyStringValueParser::new()
-}
-
 /// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.
 fn compact(json: &str) -> String {
     let (mut in_string, mut is_escaped) = (false, false);
@@ -119,6 +101,7 @@ fn json_line(item: &api::CollectionItem) -> String {
 fn print_item(item: &Document<api::CollectionItem>, global: &Global) -> Result<Exit, Failed> {
     match global.output {
         Form::Json | Form::Jsonl => output::print_done(&item.json, global)?,
+        Form::Csv => output::print(&(api::csv_line(["VALUE"]) + &api::csv_line([json_line(&item.value)])))?,
         Form::Table | Form::Wide | Form::Ids => output::print(&format!("{}\n", json_line(&item.value)))?,
     }
     Ok(Exit::Done)

@@ -1,9 +1,10 @@
 //! `outlast queue`: adds, inspects and removes the items of reliable queues.
 
+use api::args::not_empty;
 use clap::{Args, Subcommand};
 use runtime::observe::codes;
 
-use super::{COLLECTIONS, Listing, Partition, VALUE_CHARS_MAX, json_line, not_empty, print_item, write};
+use super::{COLLECTIONS, Listing, VALUE_CHARS_MAX, items, json_line, print_item, write};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::instance::value;
@@ -36,7 +37,7 @@ pub(crate) enum Queue {
         #[arg(value_parser = not_empty())]
         name: Option<String>,
         #[command(flatten)]
-        partition: Partition,
+        partition: api::PartitionChoice,
         #[command(flatten)]
         listing: Listing,
     },
@@ -49,7 +50,7 @@ pub(crate) struct Target {
     #[arg(value_parser = not_empty())]
     name: String,
     #[command(flatten)]
-    partition: Partition,
+    partition: api::PartitionChoice,
 }
 
 const ITEMS: &[Column<api::CollectionItem>] = &[
@@ -66,12 +67,8 @@ impl Queue {
         match self {
             Self::Enqueue { target, json } => {
                 let item = value(&json)?;
-                write(
-                    api::enqueue(hub, &target.name, &target.partition.choice(), Some(&*item)),
-                    "enqueued",
-                    global,
-                )
-                .await
+                write(api::enqueue(hub, &target.name, &target.partition, Some(&*item)), "enqueued", global)
+                    .await
             }
             Self::Dequeue(target) => print_item(&target.dequeue(&Client::of(global), hub).await?, global),
             Self::Peek(target) => print_item(&target.head(&Client::of(global), hub).await?, global),
@@ -80,7 +77,7 @@ impl Queue {
             }
             Self::List { name: Some(name), partition, listing } => {
                 listing
-                    .show(|page| api::list_queue_items(hub, &name, &partition.items(page)), ITEMS, global)
+                    .show(|page| api::list_queue_items(hub, &name, &items(&partition, page)), ITEMS, global)
                     .await
             }
         }
@@ -89,7 +86,7 @@ impl Queue {
 
 impl Target {
     async fn head(&self, client: &Client, hub: &str) -> Result<Document<api::CollectionItem>, Failed> {
-        let mut query = self.partition.items(api::PageQuery { limit: Some(1), cursor: None });
+        let mut query = items(&self.partition, api::PageQuery { limit: Some(1), cursor: None });
         if query.partition_key.is_none() {
             query.partition = query.partition.or(Some(0));
         }
@@ -110,7 +107,7 @@ impl Target {
                 ..Default::default()
             }];
             let transaction = api::Transaction { operations, ..Default::default() };
-            match client.send(api::transact(hub, &self.partition.choice(), &transaction)).await {
+            match client.send(api::transact(hub, &self.partition, &transaction)).await {
                 Ok(_) => return Ok(head),
                 Err(failed) if failed.is(&codes::TRANSACTION_CONFLICT) && conflicts < CONFLICTS_MAX => {
                     conflicts += 1

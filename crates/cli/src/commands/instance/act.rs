@@ -9,11 +9,13 @@ use runtime::observe::codes;
 
 use super::bulk::Selection;
 use super::queue::Queue;
+use super::start::OrStart;
 use super::value;
 use crate::args::Global;
-use crate::client::Client;
+use crate::client::{Client, IdempotencyKey};
 use crate::commands::batch::{self, CHANGED, Outcome};
-use crate::commands::consent::Consent;
+use crate::commands::erase::Erase;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -29,6 +31,10 @@ pub(crate) struct Raise {
     data: Option<String>,
     #[command(flatten)]
     queue: Queue,
+    #[command(flatten)]
+    start: OrStart,
+    #[command(flatten)]
+    key: IdempotencyKey,
 }
 
 /// Arguments of `outlast instance suspend` and `resume`.
@@ -45,9 +51,8 @@ pub(crate) struct Suspension {
 pub(crate) struct Targets {
     #[command(flatten)]
     pub(super) selection: Selection,
-    /// Reason to record in the history
-    #[arg(long)]
-    pub(super) reason: Option<String>,
+    #[command(flatten)]
+    pub(super) reason: api::Reason,
 }
 
 /// Arguments of `outlast instance restart`.
@@ -55,9 +60,8 @@ pub(crate) struct Targets {
 pub(crate) struct Restart {
     #[command(flatten)]
     selection: Selection,
-    /// Restart an instance that has continued as new, with the input of its last execution
-    #[arg(long)]
-    latest_input: bool,
+    #[command(flatten)]
+    query: api::RestartQuery,
 }
 
 /// Arguments of `outlast instance terminate`.
@@ -80,9 +84,10 @@ pub(crate) struct Terminate {
 pub(crate) struct Purge {
     #[command(flatten)]
     selection: Selection,
-    /// Also purge sub-orchestrations
-    #[arg(long)]
-    recursive: bool,
+    #[command(flatten)]
+    query: api::PurgeQuery,
+    #[command(flatten)]
+    erase: Erase,
     #[command(flatten)]
     queue: Queue,
 }
@@ -92,18 +97,37 @@ const PURGED: &[Column<Outcome<api::Purged>>] = &[
     column("PURGED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.purged))),
 ];
 
+const STARTED: &[Column<api::RaisedOrStarted>] =
+    &[column("ID", |it, _| cell::plain(&it.id)), column("STARTED", |it, _| cell::plain(&it.started))];
+
 impl Raise {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let data = self.data.as_deref().map(value).transpose()?;
-        let request = self.queue.apply(api::raise_event(&global.hub, &self.id, &self.event, data.as_deref()));
+        if let Some(start) = self.start.instance()? {
+            let body = api::EventWithStart { data, start };
+            let request = api::raise_or_start(&global.hub, &self.id, &self.event, &body);
+            let raised = Client::of(global).send(request.idempotency_key(self.key.or_random())).await?;
+            if !raised.started {
+                self.warn_if_failed(global).await;
+            }
+            return output::show_rows(&Document::list("instances", vec![raised]), STARTED, global);
+        }
+        let request = api::raise_event(&global.hub, &self.id, &self.event, data.as_deref());
+        let request = self.queue.apply(request.idempotency_key(self.key.or_random()));
         let done = batch::write(&Client::of(global), request, |it| it.id.clone(), global).await?;
         if done.applied.as_ref().is_some_and(|it| !it.changed) {
             return Err(self.dropped(global).await);
         }
-        if done.applied.is_some() && !global.quiet && self.status(global).await == Some(api::Status::Failed) {
-            global.hint(&format!("warning: the instance has failed; unread events wait for `outlast instance rewind {} --hub {}`", api::shell_word(&self.id), global.hub));
+        if done.applied.is_some() {
+            self.warn_if_failed(global).await;
         }
         output::show_rows(&Document::list("instances", vec![done]), CHANGED, global)
+    }
+
+    async fn warn_if_failed(&self, global: &Global) {
+        if !global.quiet && self.status(global).await == Some(api::Status::Failed) {
+            global.hint(&format!("warning: the instance has failed; unread events wait for `outlast instance rewind {} --hub {}`", api::shell_word(&self.id), global.hub));
+        }
     }
 
     async fn status(&self, global: &Global) -> Option<api::Status> {
@@ -130,12 +154,12 @@ impl Suspension {
             self.queue.reject_for_filter(&self.targets.selection)?;
             let request = BulkRequest {
                 action: BulkAction::Suspend,
-                reason: self.targets.reason,
+                reason: self.targets.reason.reason,
                 ..Default::default()
             };
             return self.targets.selection.apply(request, global).await;
         }
-        let reason = api::Reason { reason: self.targets.reason };
+        let reason = self.targets.reason;
         let suspend = async |id: &str| self.queue.apply(api::suspend_instance(&global.hub, id, &reason));
         batch::each(&batch::ids(self.targets.selection.ids)?, suspend, "instances", CHANGED, global).await
     }
@@ -143,11 +167,14 @@ impl Suspension {
     pub(super) async fn resume(self, global: &Global) -> Result<Exit, Failed> {
         if self.targets.selection.needs_preview() {
             self.queue.reject_for_filter(&self.targets.selection)?;
-            let request =
-                BulkRequest { action: BulkAction::Resume, reason: self.targets.reason, ..Default::default() };
+            let request = BulkRequest {
+                action: BulkAction::Resume,
+                reason: self.targets.reason.reason,
+                ..Default::default()
+            };
             return self.targets.selection.apply(request, global).await;
         }
-        let (client, reason) = (Client::of(global), api::Reason { reason: self.targets.reason });
+        let (client, reason) = (Client::of(global), self.targets.reason);
         let resume = async |id: &str| {
             if !global.quiet
                 && let Some(cause) = why_stuck(&client, &global.hub, id).await
@@ -168,17 +195,16 @@ async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
 
 impl Restart {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let latest_input = self.latest_input.then_some(true);
+        let latest_input = self.query.latest_input.filter(|it| *it);
         if self.selection.needs_preview() {
             let request = BulkRequest { action: BulkAction::Restart, latest_input, ..Default::default() };
             return self.selection.apply(request, global).await;
         }
         let ids = batch::ids(self.selection.ids)?;
-        let what = format!("restart {}, discarding history and output", named(&ids));
-        confirm_same(self.selection.consent, &what, &ids, global).await?;
-        let query = api::RestartQuery { latest_input };
-        let restart = async |id: &str| api::restart_instance(&global.hub, id, &query).or_queue(false);
-        batch::each(&ids, restart, "instances", CHANGED, global).await
+        let question = format!("restart {}, discarding history and output", named(&ids));
+        let restart = async |id: &str| api::restart_instance(&global.hub, id, &self.query).or_queue(false);
+        let apply = async || batch::each(&ids, restart, "instances", CHANGED, global).await;
+        SameExecutions { ids: &ids, consent: self.selection.consent, question, apply }.run(global).await
     }
 }
 
@@ -197,52 +223,88 @@ impl Terminate {
         }
         let body = api::Termination { output, recursive: Some(!self.not_recursive) };
         let ids = batch::ids(self.selection.ids)?;
-        self.selection.consent.check(&format!("terminate {}", named(&ids)))?;
         let terminate = async |id: &str| self.queue.apply(api::terminate_instance(&global.hub, id, &body));
-        batch::each(&ids, terminate, "instances", CHANGED, global).await
+        let apply = async || batch::each(&ids, terminate, "instances", CHANGED, global).await;
+        driver::confirm_and(self.selection.consent, format!("terminate {}", named(&ids)), global, apply).await
     }
 }
 
 impl Purge {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.erase.erase {
+            self.queue.reject_for_erasure()?;
+            let (dry_run, consent) = (self.selection.dry_run, self.selection.consent);
+            let instances = self.selection.into_ids(global).await?;
+            return self
+                .erase
+                .run(api::ErasureRequest { instances, dry_run, ..Default::default() }, consent, global)
+                .await;
+        }
         if self.selection.needs_preview() {
             self.queue.reject_for_filter(&self.selection)?;
             let request = BulkRequest {
                 action: BulkAction::Purge,
-                recursive: Some(self.recursive),
+                recursive: Some(self.query.recursive),
                 ..Default::default()
             };
             return self.selection.apply(request, global).await;
         }
-        let query = api::PurgeQuery { recursive: self.recursive };
         let ids = batch::ids(self.selection.ids)?;
-        confirm_same(self.selection.consent, &format!("purge {}", named(&ids)), &ids, global).await?;
-        let purge = async |id: &str| self.queue.apply(api::purge_instance(&global.hub, id, &query));
-        batch::each(&ids, purge, "instances", PURGED, global).await
+        let question = format!("purge {}", named(&ids));
+        let purge = async |id: &str| self.queue.apply(api::purge_instance(&global.hub, id, &self.query));
+        let apply = async || batch::each(&ids, purge, "instances", PURGED, global).await;
+        SameExecutions { ids: &ids, consent: self.selection.consent, question, apply }.run(global).await
     }
 }
 
-/// Asks for confirmation, and refuses if an id has come to name another execution meanwhile.
-async fn confirm_same(consent: Consent, what: &str, ids: &[String], global: &Global) -> Result<(), Failed> {
-    if !consent.asks() {
-        return consent.check(what);
+/// A change that is refused if an id has come to name another execution while the command waited for an answer.
+struct SameExecutions<'a, F> {
+    ids: &'a [String],
+    consent: Consent,
+    question: String,
+    apply: F,
+}
+
+impl<F: AsyncFn() -> Result<Exit, Failed>> SameExecutions<'_, F> {
+    async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        driver::run(&self, false, self.consent, global).await
     }
-    let client = Client::of(global);
-    // The write reports an instance that cannot be read.
-    let execution =
-        async |id| Some(client.send(api::show_instance(&global.hub, id)).await.ok()?.value.execution);
-    let mut before = Vec::new();
-    for id in ids {
-        before.push(execution(id).await);
+}
+
+impl<F: AsyncFn() -> Result<Exit, Failed>> Change for SameExecutions<'_, F> {
+    /// The execution of each id, if a person is asked. The write reports an instance that cannot be read.
+    type Plan = Vec<Option<String>>;
+    type Started = Exit;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        let (client, mut executions) = (Client::of(global), Vec::new());
+        for id in self.ids.iter().filter(|_| self.consent.asks()) {
+            let instance = client.send(api::show_instance(&global.hub, id)).await;
+            executions.push(instance.ok().map(|it| it.value.execution));
+        }
+        Ok(executions)
     }
-    consent.check(what)?;
-    for (id, before) in ids.iter().zip(before) {
-        if execution(id).await.is_some_and(|now| Some(now) != before) {
+
+    async fn report(&self, _: Self::Plan, _: &Global) -> Result<Exit, Failed> {
+        Ok(Exit::Done)
+    }
+
+    fn review(&self, _: &Self::Plan, _: &Global) -> Result<Review, Failed> {
+        Ok(Review::Confirm(self.question.clone()))
+    }
+
+    async fn apply(&self, before: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        let mut executions = self.ids.iter().zip(self.plan(global).await?).zip(before);
+        if let Some(((id, _), _)) = executions.find(|((_, now), before)| now.is_some() && now != before) {
             let cause = format!("instance {id:?} was started again while the command waited");
             return Err(Failed::new(Exit::RefusedForSafety, &codes::PREVIEW_OUTDATED, cause));
         }
+        (self.apply)().await
     }
-    Ok(())
+
+    async fn follow(&self, exit: Exit, _: &Global) -> Result<Exit, Failed> {
+        Ok(exit)
+    }
 }
 
 fn named(ids: &[String]) -> String {

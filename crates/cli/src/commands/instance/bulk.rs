@@ -8,8 +8,9 @@ use clap::Args;
 use super::filter::Filter;
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::batch;
-use crate::commands::consent::Consent;
+use crate::commands::erase;
+use crate::commands::{batch, pages};
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -48,31 +49,77 @@ impl Selection {
         self.is_filter() || self.dry_run
     }
 
+    /// The ids, or all matches of the filter whatever their status.
+    pub(super) async fn into_ids(self, global: &Global) -> Result<Vec<String>, Failed> {
+        if !self.is_filter() {
+            return batch::ids(self.ids);
+        }
+        let query = InstanceQuery::from(self.filter.with_fixed_times(global).await?);
+        let request = |api::PageQuery { limit, cursor }| {
+            api::list_instances(&global.hub, &InstanceQuery { limit, cursor, ..query.clone() })
+        };
+        erase::matches(request, |it| &it.id, global).await
+    }
+
     pub(super) async fn apply(self, request: BulkRequest, global: &Global) -> Result<Exit, Failed> {
         if !self.is_filter() {
             return preview_ids(&batch::ids(self.ids)?, &request, global).await;
         }
         let query = InstanceQuery::from(self.filter.with_fixed_times(global).await?);
-        let (preview, targets) = preview(query.clone(), &request, global).await?;
-        let plan = describe(&request, preview.matched, &global.hub);
-        if request.action.is_for_roots() {
+        driver::run(&Action { query, request, dry_run: self.dry_run }, self.dry_run, self.consent, global)
+            .await
+    }
+}
+
+/// An action on the matches of a filter whose times are fixed.
+struct Action {
+    query: InstanceQuery,
+    request: BulkRequest,
+    dry_run: bool,
+}
+
+impl Change for Action {
+    /// The totals of the preview, and its matches.
+    type Plan = (BulkResult, Vec<BulkTarget>);
+    /// The totals, and the number of previewed instances.
+    type Started = (BulkResult, u64);
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        let plan = preview(self.query.clone(), &self.request, global).await?;
+        if self.request.action.is_for_roots() {
             global.hint("only root instances match; their sub-orchestrations run again through them");
-        } else if request.action == BulkAction::Purge {
+        } else if self.request.action == BulkAction::Purge {
             global.hint("sub-orchestrations are left out unless their ancestors match too");
         }
-        if self.dry_run || preview.matched == 0 {
-            global.hint(&format!("this would {plan}; nothing was changed"));
-            return output::show(&Document::new(preview), FIELDS, global);
-        }
-        self.consent.check(&plan)?;
+        Ok(plan)
+    }
+
+    async fn report(&self, (preview, _): Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        let effect = if self.dry_run { "" } else { "; nothing was changed" };
+        global.hint(&format!("this would {}{effect}", describe(&self.request, preview.matched, &global.hub)));
+        output::show(&Document::new(preview), FIELDS, global)
+    }
+
+    fn review(&self, (preview, _): &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        Ok(match preview.matched {
+            0 => Review::NothingToDo,
+            count => Review::Confirm(describe(&self.request, count, &global.hub)),
+        })
+    }
+
+    async fn apply(&self, (preview, targets): Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        let request = &self.request;
         if request.action == BulkAction::Purge {
             let (hub, now) = (&global.hub, Client::of(global).send(api::show_clock()).await?.value.now);
             global.hint(&format!(
                 "with a backup, this undoes it and all later purges: outlast instance restore --hub {hub} --purged-since {now}"
             ));
         }
-        let total = apply(query, &request, (preview, &targets), global).await?;
-        let left = (targets.len() as u64).saturating_sub(total.matched);
+        Ok((apply(self.query.clone(), request, (preview, &targets), global).await?, targets.len() as u64))
+    }
+
+    async fn follow(&self, (total, previewed): Self::Started, global: &Global) -> Result<Exit, Failed> {
+        let left = previewed.saturating_sub(total.matched);
         if left > 0 {
             global.hint(&format!("{left} of the previewed instances no longer matched"));
         }
@@ -147,15 +194,15 @@ async fn preview(
     request: &BulkRequest,
     global: &Global,
 ) -> Result<(BulkResult, Vec<BulkTarget>), Failed> {
-    let (client, request) =
-        (Client::of(global).dry_if(true), BulkRequest { dry_run: true, ..request.clone() });
-    let (mut matched, mut targets) = (0, Vec::new());
+    let (client, request) = (Client::of(global), BulkRequest { dry_run: true, ..request.clone() });
+    let (mut matched, mut targets, mut scan) = (0, Vec::new(), None);
     loop {
         let mut part = client.send(api::act_on_instances(&global.hub, &query, &request)).await?.value;
         matched += part.matched;
         targets.append(&mut part.instances);
+        pages::add_scan(&mut scan, part.scan.take(), part.next.is_some(), global);
         if part.next.is_none() {
-            return Ok((BulkResult { matched, ..part }, targets));
+            return Ok((BulkResult { matched, scan, ..part }, targets));
         }
         query.cursor = part.next;
         global.hint(&format!("counted {matched} so far"));

@@ -3,6 +3,7 @@
 use super::local::{Local, hint_age};
 use crate::args::Global;
 use crate::client::Client;
+use crate::commands::pages;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -32,6 +33,7 @@ pub(super) async fn list(
     loop {
         all.merge(client.send(local.apply(api::list_causes(&global.hub, &query))).await?.value);
         query.cursor = all.next.take();
+        pages::add_scan(&mut all.scan, None, query.cursor.is_some(), global);
         if query.cursor.is_none() {
             break;
         }

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
+use api::args::duration;
 use clap::Args;
 
-use crate::args::{Global, duration};
+use crate::args::Global;
 use crate::output::{FormatOptions, cell};
 
 /// Options of commands that support stale reads.

@@ -4,10 +4,12 @@
 //! writing without a leader.
 
 mod act;
+mod activities;
 mod bulk;
 mod causes;
+mod check_code;
 mod filter;
-pub(super) mod local;
+pub(crate) mod local;
 mod purged;
 pub(super) mod queue;
 mod read;
@@ -21,8 +23,7 @@ use engine::limits::VALUE_BYTES_MAX;
 use runtime::observe::codes;
 use serde_json::value::RawValue;
 
-use self::local::Local;
-use crate::args::Global;
+use crate::args::{Confirmed, Global, MaybeLocal, Op};
 use crate::failed::{Exit, Failed};
 
 /// Subcommands of `outlast instance`.
@@ -34,19 +35,16 @@ pub(crate) enum Instance {
     List(read::List),
     /// Count the instances that match a filter
     Count(read::Count),
-    /// Show an instance with its input and output
-    Show {
-        /// Instance id
-        id: String,
-        #[command(flatten)]
-        local: Local,
-    },
+    /// Show an instance with its input, output and open activities
+    Show(MaybeLocal<api::ShowInstance>),
     /// Show the history of an instance, as events or as steps
     History(read::History),
     /// Wait for an instance to end. Exits with 0 if completed or terminated, 1 if failed, 7 on timeout
     Wait(read::Wait),
-    /// Raise an external event
+    /// Raise an external event, and with --or-start first start the instance if it does not exist
     Raise(act::Raise),
+    /// Replay instances on a candidate worker, without changing anything. Exits with 8 unless all of them replay
+    CheckCode(check_code::CheckCode),
     /// Suspend instances. Incoming events are buffered until they resume
     Suspend(act::Suspension),
     /// Resume suspended or stuck instances, or retry held ones now
@@ -55,12 +53,16 @@ pub(crate) enum Instance {
     Restart(act::Restart),
     /// Retry the failed steps of failed instances, or reset an instance to a step
     Rewind(rewind::Rewind),
+    /// Cancel an activity. Its orchestration sees it fail once it has stopped
+    CancelActivity(Confirmed<api::CancelActivity>),
     /// Terminate instances
     Terminate(act::Terminate),
     /// Delete ended instances and their histories
     Purge(act::Purge),
     /// List recent purges by id and entity deletions, with caller and time
-    Purges(restore::Purges),
+    Purges(Op<api::ListPurges>),
+    /// List unfinished erasures and the receipts of recent ones
+    Erasures,
     /// Restore an instance or entity from the backup, or undo a bulk purge
     Restore(restore::Restore),
 }
@@ -71,17 +73,20 @@ impl Instance {
             Self::Start(start) => start.run(global).await,
             Self::List(list) => list.run(global).await,
             Self::Count(count) => count.run(global).await,
-            Self::Show { id, local } => read::show(&id, local, global).await,
+            Self::Show(op) => read::show(op.request(), global).await,
             Self::History(history) => history.run(global).await,
             Self::Wait(wait) => wait.run(global).await,
             Self::Raise(raise) => raise.run(global).await,
+            Self::CheckCode(check) => check.run(global).await,
             Self::Suspend(suspension) => suspension.suspend(global).await,
             Self::Resume(suspension) => suspension.resume(global).await,
             Self::Restart(restart) => restart.run(global).await,
             Self::Rewind(rewind) => rewind.run(global).await,
+            Self::CancelActivity(op) => activities::cancel(op, global).await,
             Self::Terminate(terminate) => terminate.run(global).await,
             Self::Purge(purge) => purge.run(global).await,
-            Self::Purges(purges) => purges.run(global).await,
+            Self::Purges(op) => restore::purges(op.0, global).await,
+            Self::Erasures => super::erase::list(global).await,
             Self::Restore(restore) => restore.run("", global).await,
         }
     }

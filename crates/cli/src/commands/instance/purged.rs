@@ -3,10 +3,8 @@
 use api::{PurgedRestore, PurgedRestoreRequest};
 
 use crate::args::Global;
-use crate::client::Client;
-use crate::commands::backup::{is_table, omissions, progress};
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
+use crate::commands::backup::{omissions, progress};
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -28,35 +26,65 @@ pub(super) async fn run(
     consent: Consent,
     global: &Global,
 ) -> Result<Exit, Failed> {
-    let dry_run = request.dry_run || !consent.is_given();
-    let mut receipt = send(&PurgedRestoreRequest { dry_run, ..request.clone() }, global).await?;
-    if dry_run && !request.dry_run && receipt.restored > 0 {
-        if is_table(global) {
-            show(&receipt, global)?;
+    driver::run(&Undo { request: &request, consent }, request.dry_run, consent, global).await
+}
+
+struct Undo<'a> {
+    request: &'a PurgedRestoreRequest,
+    consent: Consent,
+}
+
+impl Change for Undo<'_> {
+    /// The preview. With `--yes`, nobody reads one.
+    type Plan = Option<Document<PurgedRestore>>;
+    type Started = Document<PurgedRestore>;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        if self.consent.is_given() && !self.request.dry_run {
+            return Ok(None);
         }
-        consent.check(&format!("undo {} purges in task hub {:?}", receipt.restored, global.hub))?;
-        // The interval must not move while the operator reads the preview.
-        let (since, until) = (receipt.since.clone(), Some(receipt.until.clone()));
-        receipt = send(&PurgedRestoreRequest { since, until, ..request.clone() }, global).await?;
+        send(&PurgedRestoreRequest { dry_run: true, ..self.request.clone() }, global).await.map(Some)
     }
-    show(&receipt, global)?;
-    hint_dry_run(request.dry_run, global);
-    Ok(if request.dry_run || (receipt.failed == 0 && receipt.unknown.is_empty()) {
-        Exit::Done
-    } else {
-        Exit::Failure
-    })
+
+    async fn report(&self, preview: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        let exit = preview.map(|it| show(&it, global)).transpose()?;
+        Ok(exit.filter(|_| !self.request.dry_run).unwrap_or(Exit::Done))
+    }
+
+    fn review(&self, preview: &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        let Some(preview) = preview else { return Ok(Review::Proceed) };
+        if preview.restored == 0 {
+            return Ok(Review::NothingToDo);
+        }
+        if global.is_table() {
+            show(preview, global)?;
+        }
+        Ok(Review::Confirm(format!("undo {} purges in task hub {:?}", preview.restored, global.hub)))
+    }
+
+    async fn apply(&self, preview: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        let mut request = self.request.clone();
+        // The interval must not move while the operator reads the preview.
+        if let Some(Document { value, .. }) = preview {
+            (request.since, request.until) = (value.since, Some(value.until));
+        }
+        send(&request, global).await
+    }
+
+    async fn follow(&self, receipt: Self::Started, global: &Global) -> Result<Exit, Failed> {
+        show(&receipt, global)
+    }
 }
 
 async fn send(request: &PurgedRestoreRequest, global: &Global) -> Result<Document<PurgedRestore>, Failed> {
-    let (client, start) =
-        (Client::of(global).dry_if(request.dry_run), api::restore_purged(&global.hub, request));
-    let result = progress::run_task(&client, start, "reading the backup", global).await?;
+    let result =
+        progress::run_task(api::restore_purged(&global.hub, request), "reading the backup", global).await?;
     progress::part(&result, "purged", result.purged.as_ref())
 }
 
-fn show(receipt: &Document<PurgedRestore>, global: &Global) -> Result<(), Failed> {
+fn show(receipt: &Document<PurgedRestore>, global: &Global) -> Result<Exit, Failed> {
     output::show(receipt, FIELDS, global)?;
     omissions::print("Not restored", &receipt.failures, global)?;
-    omissions::print("Incomplete: an unknown number of purges is missing", &receipt.unknown, global)
+    omissions::print("Incomplete: an unknown number of purges is missing", &receipt.unknown, global)?;
+    Ok(if receipt.failed == 0 && receipt.unknown.is_empty() { Exit::Done } else { Exit::Failure })
 }

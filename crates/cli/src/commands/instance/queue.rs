@@ -26,6 +26,13 @@ impl Queue {
         Ok(())
     }
 
+    pub(super) fn reject_for_erasure(self) -> Result<(), Failed> {
+        match self.queue_when_unreachable {
+            true => Err(Failed::usage("an erasure cannot be queued").next("omit --queue-when-unreachable")),
+            false => Ok(()),
+        }
+    }
+
     pub(crate) fn apply<T: serde::de::DeserializeOwned>(
         self,
         request: api::Request<T>,

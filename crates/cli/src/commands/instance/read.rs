@@ -4,13 +4,14 @@
 
 use std::time::{Duration, Instant};
 
+use api::args::{choice, duration};
 use clap::Args;
 use runtime::observe::codes;
 
 use super::filter::Filter;
 use super::local::{Local, hint_age};
 use super::steps::StepOptions;
-use crate::args::{Global, choice, duration};
+use crate::args::Global;
 use crate::client::Client;
 use crate::commands::pages::{self, at_least_one};
 use crate::failed::{Exit, Failed};
@@ -41,6 +42,7 @@ const COLUMNS: &[Column<api::Instance>] = &[
     wide("PARTITION", |it, _| cell::plain(&it.partition)),
     wide("PARENT", |it, _| cell::plain(&it.parent)),
     wide("CUSTOM STATUS", |it, _| cell::short(&it.custom_status, VALUE_LETTERS_MAX)),
+    wide("TAGS", |it, _| cell::short(&cell::pairs(&it.tags), VALUE_LETTERS_MAX)),
 ];
 
 /// What `--values` adds to a list.
@@ -84,7 +86,10 @@ const EVENTS: &[Column<api::HistoryEvent>] = &[
     column("TASK", |it, _| cell::plain(&it.task)),
     column("NAME", |it, _| cell::plain(&it.name)),
     column("VALUE", |it, _| {
-        it.failure.as_ref().map_or_else(|| cell::short(&it.value, VALUE_LETTERS_MAX), failure)
+        let caller = it.caller.as_ref().map(|it| format!("by {}", cell::plain(it)));
+        caller
+            .or(it.failure.as_ref().map(failure))
+            .unwrap_or_else(|| cell::short(&it.value, VALUE_LETTERS_MAX))
     }),
     wide("FIRE AT", |it, look| cell::time(&it.fire_at, look)),
     wide("INSTANCE", |it, _| cell::plain(&it.instance)),
@@ -109,7 +114,7 @@ pub(crate) struct List {
     /// Include inputs and outputs
     #[arg(long)]
     values: bool,
-    /// Maximum number of instances [default: 100; all with -o ids or -o jsonl]
+    /// Maximum number of instances [default: 100; all with -o csv, ids or jsonl]
     #[arg(long, value_parser = at_least_one())]
     limit: Option<usize>,
     /// List all matches
@@ -156,11 +161,14 @@ impl Count {
             total.as_of =
                 total.as_of.into_iter().chain(part.as_of).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
             query.cursor = part.next;
+            pages::add_scan(&mut total.scan, part.scan, query.cursor.is_some(), global);
             if query.cursor.is_none() {
                 hint_age(total.as_of.as_ref(), global);
                 return output::show(&output::Document::new(total), FIELDS, global);
             }
-            global.hint(&format!("counted {} so far", total.count));
+            if total.scan.is_none() {
+                global.hint(&format!("counted {} so far", total.count));
+            }
         }
     }
 }
@@ -169,10 +177,11 @@ fn columns(with_values: bool) -> Vec<Column<api::Instance>> {
     if with_values { [COLUMNS, VALUES].concat() } else { COLUMNS.to_vec() }
 }
 
-pub(super) async fn show(id: &str, local: Local, global: &Global) -> Result<Exit, Failed> {
-    let instance = Client::of(global).send(local.apply(api::show_instance(&global.hub, id))).await?;
+pub(super) async fn show(request: api::Request<api::Instance>, global: &Global) -> Result<Exit, Failed> {
+    let instance = Client::of(global).send(request).await?;
     hint_age(instance.as_of.as_ref(), global);
-    output::show(&instance, FIELDS, global)
+    output::show(&instance, FIELDS, global)?;
+    super::activities::show(&instance, global)
 }
 
 /// Arguments of `outlast instance history`.
@@ -182,7 +191,7 @@ pub(crate) struct History {
     id: String,
     #[command(flatten)]
     steps: StepOptions,
-    /// Maximum number of events or steps [default: 10000; all with -o ids or -o jsonl]
+    /// Maximum number of events or steps [default: 10000; all with -o csv, ids or jsonl]
     #[arg(long, value_parser = at_least_one())]
     limit: Option<usize>,
     #[command(flatten)]
@@ -233,8 +242,9 @@ pub(super) async fn wait(
     loop {
         let piece = timeout.saturating_sub(begun.elapsed()).min(WAIT_PIECE);
         let query = api::WaitQuery { timeout: Some(format!("{}ms", piece.as_millis())) };
-        let instance = match client.waiting(piece).send(api::wait_for_instance(&global.hub, id, &query)).await
-        {
+        let mut request = api::wait_for_instance(&global.hub, id, &query);
+        request.wait = piece;
+        let instance = match client.send(request).await {
             Err(why) if why.exit() == Exit::Unavailable && begun.elapsed() < timeout => {
                 if !std::mem::replace(&mut has_warned, true) {
                     global.hint(&format!("{}; still waiting", why.happened()));

@@ -1,27 +1,20 @@
 //! `outlast instance purges`, `instance restore` and `entity restore`.
 
+use api::Operation as _;
 use clap::Args;
 
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::backup::source::Location;
-use crate::commands::backup::{is_table, progress};
-use crate::commands::consent::Consent;
+use crate::commands::backup::progress;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
-/// Arguments of `outlast instance purges`.
-#[derive(Debug, Args)]
-pub(crate) struct Purges {
-    /// Only this instance or entity
-    id: Option<String>,
-    /// Maximum number of records [default: 100; all with -o ids or -o jsonl]
-    #[arg(long)]
-    limit: Option<u16>,
-}
+const AT_HELP: &str = "Restore point, such as 2027-01-05T09:00:00Z or \"10m ago\" [default: just before its last recorded purge]";
 
 /// Arguments of `outlast instance restore` and `outlast entity restore`.
 #[derive(Debug, Args)]
+#[command(mut_arg("at", |at| at.help(AT_HELP)))]
 pub(crate) struct Restore {
     /// Instance id, or entity id: @name@key
     #[arg(required_unless_present = "purged_since")]
@@ -35,11 +28,8 @@ pub(crate) struct Restore {
     /// With --purged-since: only ids with this prefix
     #[arg(long, conflicts_with = "id")]
     prefix: Option<String>,
-    /// Restore point, such as 2027-01-05T09:00:00Z or "10m ago" [default: just before its last recorded purge]
-    #[arg(long, value_name = "TIME")]
-    at: Option<String>,
     #[command(flatten)]
-    location: Location,
+    source: api::BackupSource,
     /// Overwrite the current state of an entity
     #[arg(long)]
     replace: bool,
@@ -75,47 +65,82 @@ const INSTANCE: &[Column<api::InstanceRestore>] = &[
     wide("ARCHIVE", |it, _| cell::plain(&it.archive)),
 ];
 
-impl Purges {
-    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let needs_all = crate::commands::pages::lists_all(self.limit, global);
-        let query = api::PurgeListQuery { id: self.id, limit: self.limit.or(needs_all.then_some(u16::MAX)) };
-        let list = Client::of(global).send(api::list_purges(&global.hub, &query)).await?;
-        if needs_all && list.purges.len() == usize::from(u16::MAX) {
-            return Err(Failed::local("more purges are recorded than can be listed")
-                .next("pass --limit for the newest of them"));
-        }
-        output::show_list(&list, "purges", &list.purges, PURGES, global)
+pub(super) async fn purges(mut op: api::ListPurges, global: &Global) -> Result<Exit, Failed> {
+    let needs_all = crate::commands::pages::lists_all(op.query.limit, global);
+    op.query.limit = op.query.limit.or(needs_all.then_some(u16::MAX));
+    let list = Client::of(global).send(op.request()).await?;
+    if needs_all && list.purges.len() == usize::from(u16::MAX) {
+        return Err(Failed::local("more purges are recorded than can be listed")
+            .next("pass --limit for the newest of them"));
     }
+    output::show_list(&list, "purges", &list.purges, PURGES, global)
 }
 
 impl Restore {
     /// `kind` is what all ids of the command start with: `@` for entities.
     pub(crate) async fn run(self, kind: &str, global: &Global) -> Result<Exit, Failed> {
-        let Self { id, at, location: Location { from, archive }, replace, dry_run, consent, .. } = self;
+        let Self { id, source, replace, dry_run, consent, .. } = self;
         let Some(id) = id else {
             let (since, prefix) = (self.purged_since.unwrap_or_default(), self.prefix.unwrap_or_default());
             let prefix = format!("{kind}{}", prefix.strip_prefix(kind).unwrap_or(&prefix));
             let request = api::PurgedRestoreRequest { since, until: self.purged_until, prefix, dry_run };
             return super::purged::run(request, consent, global).await;
         };
-        let source = api::BackupSource { at, from, archive };
-        let mut request =
-            api::InstanceRestoreRequest { id, source, replace, dry_run: dry_run || !consent.is_given() };
-        let mut result = send(&request, global).await?;
-        let fields = if result.status.is_some() { INSTANCE } else { ENTITY };
-        if !dry_run && !result.restored {
-            if is_table(global) {
-                output::show(&result, fields, global)?;
-            }
-            let verb = if replace { "overwrite" } else { "restore" };
-            consent.check(&format!("{verb} {:?} with its state at {}", result.id, result.at))?;
-            // A relative time must not move while the operator reads the preview.
-            request.source.at =
-                request.source.at.map(|at| if at.contains("ago") { result.at.clone() } else { at });
-            request.dry_run = false;
-            result = send(&request, global).await?;
+        let request = api::InstanceRestoreRequest { id, source, replace, dry_run };
+        driver::run(&RestoreOne { request, consent }, dry_run, consent, global).await
+    }
+}
+
+struct RestoreOne {
+    request: api::InstanceRestoreRequest,
+    consent: Consent,
+}
+
+type Restored = Document<api::InstanceRestore>;
+
+fn show(result: &Restored, global: &Global) -> Result<Exit, Failed> {
+    output::show(result, if result.status.is_some() { INSTANCE } else { ENTITY }, global)
+}
+
+impl Change for RestoreOne {
+    /// The preview. With `--yes`, nobody reads one.
+    type Plan = Option<Restored>;
+    type Started = Restored;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        if self.consent.is_given() && !self.request.dry_run {
+            return Ok(None);
         }
-        output::show(&result, fields, global)?;
+        send(&api::InstanceRestoreRequest { dry_run: true, ..self.request.clone() }, global).await.map(Some)
+    }
+
+    async fn report(&self, preview: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        let Some(preview) = preview else { return Ok(Exit::Done) };
+        self.follow(preview, global).await
+    }
+
+    fn review(&self, preview: &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        let Some(preview) = preview else { return Ok(Review::Proceed) };
+        if global.is_table() {
+            show(preview, global)?;
+        }
+        let verb = if self.request.replace { "overwrite" } else { "restore" };
+        Ok(Review::Confirm(format!("{verb} {:?} with its state at {}", preview.id, preview.at)))
+    }
+
+    async fn apply(&self, preview: Self::Plan, global: &Global) -> Result<Restored, Failed> {
+        let mut request = self.request.clone();
+        // A relative time must not move while the operator reads the preview.
+        if let Some(preview) =
+            preview.filter(|_| request.source.at.as_ref().is_some_and(|at| at.contains("ago")))
+        {
+            request.source.at = Some(preview.value.at);
+        }
+        send(&request, global).await
+    }
+
+    async fn follow(&self, result: Restored, global: &Global) -> Result<Exit, Failed> {
+        show(&result, global)?;
         result.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
         if !result.children.is_empty() {
             global.hint(&format!(
@@ -131,17 +156,15 @@ impl Restore {
                 api::shell_word(&result.id)
             ));
         }
-        global.hint(if result.restored { "restored" } else { "dry run: nothing was changed" });
+        if result.restored {
+            global.hint("restored");
+        }
         Ok(Exit::Done)
     }
 }
 
-async fn send(
-    request: &api::InstanceRestoreRequest,
-    global: &Global,
-) -> Result<Document<api::InstanceRestore>, Failed> {
-    let (client, start) =
-        (Client::of(global).dry_if(request.dry_run), api::restore_instance(&global.hub, request));
-    let result = progress::run_task(&client, start, "reading the backup", global).await?;
+async fn send(request: &api::InstanceRestoreRequest, global: &Global) -> Result<Restored, Failed> {
+    let result =
+        progress::run_task(api::restore_instance(&global.hub, request), "reading the backup", global).await?;
     progress::part(&result, "instance", result.instance.as_ref())
 }

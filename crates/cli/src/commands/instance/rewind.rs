@@ -7,6 +7,7 @@ use super::act::Targets;
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::batch::{self, Outcome};
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -18,21 +19,8 @@ use crate::output::{self, Column, Document, cell, column};
 pub(crate) struct Rewind {
     #[command(flatten)]
     targets: Targets,
-    /// Also retry failed steps that the orchestration may have handled without scheduling anything
-    #[arg(long)]
-    all_failures: bool,
-    /// Reset one instance of any status: run the step with this number in `instance history` again, and all later ones
-    #[arg(long, value_name = "EVENT", conflicts_with_all = ["filter", "all_failures"])]
-    to: Option<u64>,
-    /// Continue the critical section in which the instance failed, although its entities may have changed since
-    #[arg(long, conflicts_with_all = ["filter", "to"])]
-    relock: bool,
-    /// Reset even if external events of sub-orchestrations cannot be delivered again
-    #[arg(long, requires = "to")]
-    allow_event_loss: bool,
-    /// Rewind even if a sub-orchestration starts from its beginning, or the code may have caught a retried failure
-    #[arg(long, conflicts_with = "to")]
-    allow_repeats: bool,
+    #[command(flatten)]
+    query: RewindQuery,
 }
 
 const REWOUND: &[Column<Outcome<Done>>] = &[
@@ -53,56 +41,83 @@ const STEPS: &[Column<RewindStep>] = &[
 
 impl Rewind {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self {
-            targets: Targets { selection, reason }, all_failures, to, relock, allow_event_loss, ..
-        } = self;
-        let allow_repeats = self.allow_repeats.then_some(true);
+        let Self { targets: Targets { selection, reason }, query } = self;
         if selection.is_filter() {
-            let all_failures = Some(all_failures);
             let request = BulkRequest {
                 action: BulkAction::Rewind,
-                reason,
-                all_failures,
-                allow_repeats,
+                reason: reason.reason,
+                all_failures: Some(query.all_failures),
+                allow_repeats: query.allow_repeats.filter(|it| *it),
                 ..Default::default()
             };
             return selection.apply(request, global).await;
         }
-        let (ids, reason) = (batch::ids(selection.ids)?, api::Reason { reason });
-        let mut query = RewindQuery {
-            all_failures,
-            to,
-            relock: relock.then_some(true),
-            allow_event_loss: allow_event_loss.then_some(true),
-            allow_repeats,
-            ..RewindQuery::default()
-        };
-        if selection.dry_run || to.is_some() {
-            let [id] = ids.as_slice() else {
-                return Err(Failed::usage(
-                    "--to and --dry-run take one instance id, because event numbers differ",
-                ));
-            };
-            let dry = RewindQuery { dry_run: Some(true), ..query.clone() };
-            let request = api::rewind_instance(&global.hub, id, &dry, &reason);
-            let preview = Client::of(global).dry_if(true).send(request).await?;
-            let plan = preview.value.plan.clone().unwrap_or_default();
-            plan.warnings.iter().for_each(|warning| global.hint(&cell::plain(warning)));
-            if selection.dry_run {
-                global.hint("nothing was changed");
-                let rows: Vec<_> = plan.steps.into_iter().map(Document::new).collect();
-                return output::show_rows(&preview.map(|_| rows), STEPS, global);
-            }
-            for RewindStep { event, kind, name, target, effect } in plan.steps {
-                let step = format!("{event:>5}  {effect}: {kind} {name} {}", target.unwrap_or_default());
-                global.hint(&cell::plain(&step.trim_end()));
-            }
-            selection.consent.check(&format!("reset instance {id:?}, discarding its later history"))?;
-            query.execution = Some(plan.execution);
-            // With `--yes`, nobody has decided by the preview.
-            query.digest = (!selection.consent.is_given()).then_some(plan.digest);
+        let ids = batch::ids(selection.ids)?;
+        if !selection.dry_run && query.to.is_none() {
+            return rewind(&ids, &query, &reason, global).await;
         }
-        let rewind = async |id: &str| api::rewind_instance(&global.hub, id, &query, &reason).or_queue(false);
-        batch::each(&ids, rewind, "instances", REWOUND, global).await
+        let Ok([id]) = <[String; 1]>::try_from(ids) else {
+            return Err(Failed::usage(
+                "--to and --dry-run take one instance id, because event numbers differ",
+            ));
+        };
+        let consent = selection.consent;
+        driver::run(&Reset { id, query, reason, consent }, selection.dry_run, consent, global).await
+    }
+}
+
+async fn rewind(
+    ids: &[String],
+    query: &RewindQuery,
+    reason: &api::Reason,
+    global: &Global,
+) -> Result<Exit, Failed> {
+    let rewind = async |id: &str| api::rewind_instance(&global.hub, id, query, reason).or_queue(false);
+    batch::each(ids, rewind, "instances", REWOUND, global).await
+}
+
+/// The reset of one instance, or the dry run of its rewind.
+struct Reset {
+    id: String,
+    query: RewindQuery,
+    reason: api::Reason,
+    consent: Consent,
+}
+
+impl Change for Reset {
+    type Plan = Document<api::RewindPlan>;
+    type Started = Exit;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        let dry = RewindQuery { dry_run: Some(true), ..self.query.clone() };
+        let preview =
+            Client::of(global).send(api::rewind_instance(&global.hub, &self.id, &dry, &self.reason)).await?;
+        let plan = preview.map(|it| it.plan.unwrap_or_default());
+        plan.warnings.iter().for_each(|warning| global.hint(&cell::plain(warning)));
+        Ok(plan)
+    }
+
+    async fn report(&self, plan: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        output::show_rows(&plan.map(|it| it.steps.into_iter().map(Document::new).collect()), STEPS, global)
+    }
+
+    fn review(&self, plan: &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        for RewindStep { event, kind, name, target, effect } in &plan.steps {
+            let step =
+                format!("{event:>5}  {effect}: {kind} {name} {}", target.as_deref().unwrap_or_default());
+            global.hint(&cell::plain(&step.trim_end()));
+        }
+        Ok(Review::Confirm(format!("reset instance {:?}, discarding its later history", self.id)))
+    }
+
+    async fn apply(&self, Document { value: plan, .. }: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        // With `--yes`, nobody has decided by the preview.
+        let digest = (!self.consent.is_given()).then_some(plan.digest);
+        let query = RewindQuery { execution: Some(plan.execution), digest, ..self.query.clone() };
+        rewind(std::slice::from_ref(&self.id), &query, &self.reason, global).await
+    }
+
+    async fn follow(&self, exit: Exit, _: &Global) -> Result<Exit, Failed> {
+        Ok(exit)
     }
 }

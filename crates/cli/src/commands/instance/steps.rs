@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use api::{FanOut, Step, StepAttempt, StepFilter, StepQuery, StepValue};
+use api::{FanOut, Step, StepAttempt, StepQuery, StepValue};
 use clap::Args;
 
 use super::local::{Local, hint_age};
-use crate::args::{Form, Global, choice};
+use crate::args::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
@@ -88,20 +88,13 @@ pub(super) struct StepOptions {
     /// Show steps instead of events: each call with its attempts and result, and each fan-out as one row
     #[arg(long)]
     steps: bool,
-    /// Show this step with its whole input and output
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["fan_out", "only"])]
-    step: Option<u64>,
-    /// Show the steps of this fan-out
-    #[arg(long, value_name = "NUMBER")]
-    fan_out: Option<u64>,
-    /// Show only the steps with a failed attempt, or without a result
-    #[arg(long, value_name = "STATE", value_parser = choice::<StepFilter>(&["failed", "open"]))]
-    only: Option<StepFilter>,
+    #[command(flatten)]
+    query: StepQuery,
 }
 
 impl StepOptions {
     pub(super) fn is_given(&self) -> bool {
-        self.steps || self.step.or(self.fan_out).is_some() || self.only.is_some()
+        self.steps || self.query.step.or(self.query.fan_out).is_some() || self.query.only.is_some()
     }
 
     pub(super) async fn show(
@@ -112,13 +105,16 @@ impl StepOptions {
         global: &Global,
     ) -> Result<Exit, Failed> {
         let rows = self.read(id, limit, local, global).await?;
-        let is_table = matches!(global.output, Form::Table | Form::Wide);
-        if let Some(number) = self.step.or(self.fan_out).filter(|_| rows.is_empty() && self.only.is_none()) {
-            let (what, word) = (if self.step.is_some() { "step" } else { "fan-out" }, api::shell_word(id));
+        let is_table = global.is_table();
+        if let Some(number) =
+            self.query.step.or(self.query.fan_out).filter(|_| rows.is_empty() && self.query.only.is_none())
+        {
+            let (what, word) =
+                (if self.query.step.is_some() { "step" } else { "fan-out" }, api::shell_word(id));
             return Err(Failed::usage(format!("instance {id:?} has no {what} {number}"))
                 .next(format!("list the steps with `outlast instance history {word} --steps`")));
         }
-        match rows.first().filter(|_| self.step.is_some()) {
+        match rows.first().filter(|_| self.query.step.is_some()) {
             Some(step) if is_table => {
                 output::show(step, FIELDS, global)?;
                 output::print("\n")?;
@@ -142,8 +138,7 @@ impl StepOptions {
         global: &Global,
     ) -> Result<Document<Vec<Document<Step>>>, Failed> {
         let (client, mut rows) = (Client::of(global), Vec::new());
-        let mut query =
-            StepQuery { step: self.step, fan_out: self.fan_out, only: self.only, ..StepQuery::default() };
+        let mut query = self.query.clone();
         let mut execution = None;
         let last = loop {
             (query.offset, query.limit) = (Some(rows.len()), Some((limit - rows.len()).min(PAGE_MAX)));

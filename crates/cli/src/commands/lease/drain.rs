@@ -3,11 +3,11 @@
 //! Hubs are handled one at a time, so a failed move does not block the others, and repeating the command
 //! continues where it stopped.
 
-use super::moving::{Moving, WAIT_MAX, is_in_progress};
+use super::moving::{self, is_in_progress};
 use super::tables::party;
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::hint_dry_run;
+use crate::driver::hint_dry_run;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -67,11 +67,11 @@ async fn set_policy(
 }
 
 /// Marks a site as drained for each hub, and hands over the hubs that it owns.
-pub(super) async fn drain(site: String, moving: Moving, global: &Global) -> Result<Exit, Failed> {
-    let dry_run = moving.dry_run;
-    let client = Client::of(global).dry_if(dry_run);
+pub(super) async fn drain(site: String, body: api::NewLeaseMove, global: &Global) -> Result<Exit, Failed> {
+    let dry_run = body.mode == api::MoveMode::DryRun;
+    let client = Client::of(global);
     let policy = api::NewLeasePolicy { drain: Some(site.clone()), dry_run, ..Default::default() };
-    let release = api::NewLeaseMove { release: true, from: Some(site.clone()), ..moving.body() };
+    let release = api::NewLeaseMove { release: true, from: Some(site.clone()), ..body };
     let (mut rows, mut is_unknown) = (Vec::new(), false);
     let hubs = hubs(&client, global).await?;
     for (done, hub) in hubs.iter().enumerate() {
@@ -80,7 +80,7 @@ pub(super) async fn drain(site: String, moving: Moving, global: &Global) -> Resu
         if row.lease.moving.as_ref().is_some_and(|moving| moving.to == site) {
             row.block("a handover to this site is in progress; drain again when it ends");
         } else if row.lease.owner == site {
-            let moved = client.waiting(WAIT_MAX).send(api::move_lease(hub, &release)).await;
+            let moved = client.send(moving::request(hub, release.clone())).await;
             is_unknown |= !dry_run && may_have_moved(moved.as_deref());
             match moved {
                 Ok(moved) => row.record(moved, dry_run),
@@ -112,7 +112,7 @@ fn may_have_moved(moved: Result<&api::LeaseMoved, &Failed>) -> bool {
 
 /// Clears a site's drained mark for each hub.
 pub(super) async fn resume(site: String, dry_run: bool, global: &Global) -> Result<Exit, Failed> {
-    let client = Client::of(global).dry_if(dry_run);
+    let client = Client::of(global);
     let policy = api::NewLeasePolicy { resume: Some(site), dry_run, ..Default::default() };
     let mut rows = Vec::new();
     let hubs = hubs(&client, global).await?;

@@ -8,13 +8,12 @@ mod policy;
 pub(crate) mod singleton;
 mod tables;
 
+use api::Operation as _;
 use clap::Subcommand;
 
-use self::moving::Moving;
-pub(crate) use self::policy::Switch;
 pub(crate) use self::tables::party;
 use self::tables::{LEASE, RECEIPT};
-use crate::args::Global;
+use crate::args::{Global, Op};
 use crate::client::Client;
 use crate::commands::instance::local::{Local, hint_age};
 use crate::failed::{Exit, Failed};
@@ -23,7 +22,7 @@ use crate::output;
 /// Subcommands of `outlast lease`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
-    /// Show the owner and lease policy of a task hub
+    /// Show the owner and lease policy of a task hub, and what holds a failover or failback
     Show {
         /// Task hub name [default: the value of --hub]
         #[arg(id = "task_hub", value_name = "HUB")]
@@ -41,49 +40,31 @@ pub(crate) enum Lease {
     },
     /// Hand a task hub over to another site or app
     Handover {
-        /// Task hub name
-        #[arg(id = "task_hub", value_name = "HUB")]
-        hub: String,
+        #[command(flatten)]
+        op: Op<api::MoveLease>,
         /// Target site, as in `location.site` [default: the current site]
         #[arg(long, value_name = "SITE", required_unless_present = "app")]
         to: Option<String>,
         /// Target app, as in its workers' credentials; "" allows every app [default: the current app]
         #[arg(long)]
         app: Option<String>,
-        #[command(flatten)]
-        moving: Moving,
     },
     /// Hand a task hub over to the site of the contacted node
-    TakeOver {
-        /// Task hub name
-        #[arg(id = "task_hub", value_name = "HUB")]
-        hub: String,
-        #[command(flatten)]
-        moving: Moving,
-    },
+    TakeOver(Op<api::MoveLease>),
     /// Hand a task hub over to any other eligible site
-    Release {
-        /// Task hub name
-        #[arg(id = "task_hub", value_name = "HUB")]
-        hub: String,
-        #[command(flatten)]
-        moving: Moving,
-    },
+    Release(Op<api::MoveLease>),
     /// Abort a handover in progress. The hub returns to its owner
-    #[command(alias = "give-up")]
     Abort {
-        /// Task hub name
-        #[arg(id = "task_hub", value_name = "HUB")]
-        hub: String,
+        #[command(flatten)]
+        op: Op<api::AbortLeaseMove>,
         /// Only check whether a handover is in progress. Exits with 8 if none is
         #[arg(long)]
         dry_run: bool,
     },
     /// Approve a pending failback to the preferred site
     Approve {
-        /// Task hub name
-        #[arg(id = "task_hub", value_name = "HUB")]
-        hub: String,
+        #[command(flatten)]
+        op: Op<api::ApproveFailback>,
         /// Only check whether a failback is pending. Exits with 8 if none is
         #[arg(long)]
         dry_run: bool,
@@ -93,7 +74,7 @@ pub(crate) enum Lease {
         /// Site name
         site: String,
         #[command(flatten)]
-        moving: Moving,
+        moving: api::NewLeaseMove,
     },
     /// Let a drained site own task hubs again, without moving any. Affects all hubs unless --hub is given
     Resume {
@@ -110,13 +91,25 @@ pub(crate) enum Lease {
 impl Lease {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let show = async |request: api::Request<api::HubLease>| {
-            let lease = Client::of(global).send(request).await?;
-            hint_age(lease.as_of.as_ref(), global);
-            output::show(&lease, LEASE, global)
+            output::show(&Client::of(global).send(request).await?, LEASE, global)
         };
         match self {
             Self::Show { hub, local } => {
-                show(local.apply(api::show_lease(hub.as_ref().unwrap_or(&global.hub)))).await
+                let (hub, client) = (hub.as_ref().unwrap_or(&global.hub), Client::of(global));
+                let lease = client.send(local.apply(api::show_lease(hub))).await?;
+                hint_age(lease.as_of.as_ref(), global);
+                // A lease from a local replica is wanted when the cluster cannot answer.
+                let outlook = match lease.as_of {
+                    Some(_) => None,
+                    None => client
+                        .send(api::show_lease_outlook(hub))
+                        .await
+                        .inspect_err(|failed| {
+                            global.hint(&format!("failover and failback are unknown: {}", failed.happened()));
+                        })
+                        .ok(),
+                };
+                output::show(&tables::with_outlook(lease, outlook), LEASE, global)
             }
             Self::History { hub, local } => {
                 let request = api::list_lease_changes(hub.as_ref().unwrap_or(&global.hub));
@@ -124,19 +117,19 @@ impl Lease {
                 hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "changes", &list.changes, RECEIPT, global)
             }
-            Self::Handover { hub, to, app, moving } => {
-                moving::run(&hub, &api::NewLeaseMove { to, app, ..moving.body() }, global).await
+            Self::Handover { op: Op(op), to, app } => {
+                moving::run(&op.hub, api::NewLeaseMove { to, app, ..op.body }, global).await
             }
-            Self::TakeOver { hub, moving } => moving::run(&hub, &moving.body(), global).await,
-            Self::Release { hub, moving } => {
-                moving::run(&hub, &api::NewLeaseMove { release: true, ..moving.body() }, global).await
+            Self::TakeOver(Op(op)) => moving::run(&op.hub, op.body, global).await,
+            Self::Release(Op(op)) => {
+                moving::run(&op.hub, api::NewLeaseMove { release: true, ..op.body }, global).await
             }
-            Self::Abort { hub, dry_run: true } => check(&hub, |it| it.moving.is_some(), global).await,
-            Self::Abort { hub, dry_run: false } => show(api::abort_lease_move(&hub)).await,
-            Self::Approve { hub, dry_run: true } => {
-                check(&hub, |it| it.pending_failback.is_some(), global).await
+            Self::Abort { op, dry_run: true } => check(&op.hub, |it| it.moving.is_some(), global).await,
+            Self::Abort { op, dry_run: false } => show(op.request()).await,
+            Self::Approve { op, dry_run: true } => {
+                check(&op.hub, |it| it.pending_failback.is_some(), global).await
             }
-            Self::Approve { hub, dry_run: false } => show(api::approve_failback(&hub)).await,
+            Self::Approve { op, dry_run: false } => show(op.request()).await,
             Self::Drain { site, moving } => drain::drain(site, moving, global).await,
             Self::Resume { site, dry_run } => drain::resume(site, dry_run, global).await,
             Self::Policy(policy) => policy.run(global).await,

@@ -2,15 +2,15 @@
 //!
 //! Each changes one part of the policy. A dry run prints the lease as it would be.
 
+use api::args::choice;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 
 use super::tables::LEASE;
-use crate::args::{Global, choice};
+use crate::args::Global;
 use crate::client::Client;
-use crate::commands::hint_dry_run;
+use crate::driver;
 use crate::failed::{Exit, Failed};
-use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
@@ -22,12 +22,15 @@ pub(crate) enum Policy {
         site: String,
     },
     /// Configure automatic failback to the preferred site. Replaces the previous failback policy
-    #[command(alias = "fail-back")]
+    #[command(group = clap::ArgGroup::new("when").args(["stable_seconds", "never"]).required(true))]
     Failback {
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
-        failback: Failback,
+        failback: api::HubFailBack,
+        /// Turn automatic failback off
+        #[arg(long, conflicts_with_all = ["times_a_day", "window", "ask", "approved_first"])]
+        never: bool,
     },
     /// Pause automatic failover: the hub stays at its site even if the site fails
     PauseFailover {
@@ -38,7 +41,6 @@ pub(crate) enum Policy {
         duration: String,
     },
     /// Set how long the owner site may be unresponsive, or without workers, before the hub fails over
-    #[command(alias = "failure-timeout", alias = "silence")]
     FailoverTimeout {
         #[command(flatten)]
         target: Target,
@@ -50,7 +52,8 @@ pub(crate) enum Policy {
         #[command(flatten)]
         target: Target,
         /// Turn it off for workers that scale to zero
-        mode: Switch,
+        #[arg(action = clap::ArgAction::Set, value_parser = api::args::switch())]
+        mode: bool,
     },
     /// Set where an activity runs
     Activity {
@@ -87,22 +90,10 @@ pub(crate) enum Policy {
     Ownership {
         #[command(flatten)]
         target: Target,
-        /// Only those of the owner site and app, or those of all, with no isolation between them
+        /// Those at the owner site, or those at every site (active-active). The hub's app applies to both
         #[arg(value_parser = choice::<api::HubOwnership>(&["one-site", "every-site"]))]
         mode: api::HubOwnership,
     },
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Switch {
-    On,
-    Off,
-}
-
-impl From<Switch> for bool {
-    fn from(switch: Switch) -> Self {
-        switch == Switch::On
-    }
 }
 
 #[derive(Debug, Args)]
@@ -113,40 +104,6 @@ pub(crate) struct Target {
     /// Show the result without changing anything
     #[arg(long)]
     dry_run: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Failback {
-    /// Fail back once the preferred site has been up continuously for this long, such as 10m
-    #[arg(long, value_name = "DURATION", value_parser = crate::args::duration::seconds, required_unless_present = "never")]
-    after: Option<u32>,
-    /// Fail back only in this daily window (UTC), such as 22:00-04:00
-    #[arg(long, value_name = "FROM-TO", requires = "after")]
-    window: Option<String>,
-    /// Maximum number of failbacks per day
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=24))]
-    per_day: u32,
-    /// Fail back only if a POST to this URL reports the site as healthy
-    #[arg(long, alias = "ask", value_name = "URL", requires = "after")]
-    probe_url: Option<String>,
-    /// Wait for `outlast lease approve` before failing back
-    #[arg(long, alias = "approved", requires = "after")]
-    require_approval: bool,
-    /// Turn automatic failback off
-    #[arg(long, conflicts_with = "after")]
-    never: bool,
-}
-
-impl Failback {
-    fn body(self) -> api::HubFailBack {
-        api::HubFailBack {
-            stable_seconds: self.after.unwrap_or(0),
-            times_a_day: if self.never { 0 } else { self.per_day },
-            window: self.window,
-            ask: self.probe_url,
-            approved_first: self.require_approval,
-        }
-    }
 }
 
 #[derive(Debug, Args)]
@@ -168,10 +125,16 @@ impl Workers {
 impl Policy {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let (Target { hub, dry_run }, change) = self.change();
+        let is_rule = change.activities.values().any(|place| !api::is_keyword(place, "owner"));
         let request = api::set_lease_policy(&hub, &api::NewLeasePolicy { dry_run, ..change });
-        let lease = Client::of(global).dry_if(dry_run).send(request).await?;
-        hint_dry_run(dry_run, global);
-        output::show(&lease, LEASE, global)
+        let exit = driver::send(request).show(LEASE, global).await?;
+        if is_rule {
+            let lease = Client::of(global).send(api::show_lease(&hub)).await?;
+            if lease.grants.is_empty() && lease.ownership == api::HubOwnership::OneSite {
+                global.hint(&format!("other sites also need a grant: outlast lease grant {hub} --site SITE"));
+            }
+        }
+        Ok(exit)
     }
 
     fn change(self) -> (Target, api::NewLeasePolicy) {
@@ -179,8 +142,9 @@ impl Policy {
         let rest = Change::default();
         match self {
             Self::Prefer { target, site } => (target, Change { preferred: Some(site), ..rest }),
-            Self::Failback { target, failback } => {
-                (target, Change { fail_back: Some(failback.body()), ..rest })
+            Self::Failback { target, failback, never } => {
+                let times_a_day = if never { 0 } else { failback.times_a_day };
+                (target, Change { fail_back: Some(api::HubFailBack { times_a_day, ..failback }), ..rest })
             }
             Self::PauseFailover { target, duration } => {
                 (target, Change { failover_paused_for: Some(duration), ..rest })
@@ -188,9 +152,7 @@ impl Policy {
             Self::FailoverTimeout { target, duration } => {
                 (target, Change { failure_timeout: Some(duration), ..rest })
             }
-            Self::FollowWorkers { target, mode } => {
-                (target, Change { follow_workers: Some(mode.into()), ..rest })
-            }
+            Self::FollowWorkers { target, mode } => (target, Change { follow_workers: Some(mode), ..rest }),
             Self::Activity { target, name, place } => {
                 (target, Change { activities: [(name, place)].into(), ..rest })
             }

@@ -2,10 +2,11 @@
 //!
 //! The token is the `number` field of the response.
 
+use api::Operation as _;
 use clap::Subcommand;
 use serde_json::json;
 
-use crate::args::Global;
+use crate::args::{Global, Op};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column, id_column};
@@ -14,30 +15,11 @@ use crate::output::{self, Column, cell, column, id_column};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Singleton {
     /// Acquire or renew a singleton
-    #[command(alias = "hold")]
-    Acquire {
-        /// Singleton name
-        name: String,
-        /// Unique name of the program that wants it
-        #[arg(long, alias = "by", value_name = "NAME")]
-        holder: String,
-        /// Lease duration from now
-        #[arg(long = "for", value_name = "DURATION", default_value = "30s", value_parser = crate::args::duration::seconds)]
-        seconds: u32,
-    },
+    Acquire(Op<api::HoldSingleton>),
     /// Show the holder of a singleton
-    Show {
-        /// Singleton name
-        name: String,
-    },
-    /// Release a singleton before it expires
-    Release {
-        /// Singleton name
-        name: String,
-        /// Name of the current holder
-        #[arg(long, alias = "by", value_name = "NAME")]
-        holder: String,
-    },
+    Show(Op<api::ShowSingleton>),
+    /// Release a singleton before it expires. If it has another holder or none, nothing changes
+    Release(Op<api::ReleaseSingleton>),
 }
 
 const COLUMNS: &[Column<api::Singleton>] = &[
@@ -52,17 +34,12 @@ const COLUMNS: &[Column<api::Singleton>] = &[
 impl Singleton {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
-        let hub = &global.hub;
         let request = match self {
-            Self::Acquire { name, holder, seconds } => {
-                api::hold_singleton(hub, &name, &api::NewHolder { holder, seconds })
-            }
-            Self::Show { name } => api::show_singleton(hub, &name),
-            Self::Release { name, holder } => {
-                client
-                    .send(api::release_singleton(hub, &name, &api::ReleaseSingletonQuery { holder }))
-                    .await?;
-                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
+            Self::Acquire(op) => op.request(),
+            Self::Show(op) => op.request(),
+            Self::Release(op) => {
+                client.send(op.request()).await?;
+                output::print_done(&json!({ "schema": 1, "name": op.id }), global)?;
                 return Ok(Exit::Done);
             }
         };

@@ -2,7 +2,7 @@
 //!
 //! An owner is shown as `site` or `site/app`.
 
-use crate::output::{Column, cell, column, id_column, wide};
+use crate::output::{Column, Document, cell, column, id_column, wide};
 
 pub(super) const LEASE: &[Column<api::HubLease>] = &[
     column("HUB", |it, _| cell::plain(&it.hub)),
@@ -13,6 +13,14 @@ pub(super) const LEASE: &[Column<api::HubLease>] = &[
     column("OWNER DOWN SINCE", |it, look| cell::time(&it.unowned_since, look)),
     column("MOVING TO", |it, _| cell::plain(&it.moving.as_ref().map(|it| party(&it.to, &it.app)))),
     column("REQUESTED BY", |it, _| cell::plain(&it.by)),
+    column("WITHOUT THE OWNER", |it, _| {
+        let failover = it.outlook.as_ref().and_then(|it| it.failover.as_ref());
+        cell::plain(
+            &failover
+                .map(|it| format!("{}: {}", it.outcome.words(), it.reason).trim_end_matches(": ").to_owned()),
+        )
+    }),
+    column("FAILBACK HELD BY", |it, _| cell::plain(&it.outlook.as_ref().and_then(|it| it.failback.as_ref()))),
     column("PREFERRED SITE", |it, _| cell::plain(&it.preferred)),
     column("FAILBACK AFTER (S)", |it, _| cell::plain(&it.fail_back.as_ref().map(|it| &it.stable_seconds))),
     column("FAILBACK PENDING SINCE", |it, look| {
@@ -63,6 +71,17 @@ pub(super) const PLAN: &[Column<api::LeaseMoved>] = &[
     column("ACTIVITIES", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.activities))),
     column("LAST PAUSE (MS)", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.pause_ms))),
 ];
+
+pub(super) fn with_outlook(
+    mut lease: Document<api::HubLease>,
+    outlook: Option<Document<api::LeaseOutlook>>,
+) -> Document<api::HubLease> {
+    if let Some(outlook) = outlook {
+        lease.annotate("outlook", outlook.json);
+        lease.value.outlook = Some(outlook.value);
+    }
+    lease
+}
 
 fn follows_workers(lease: &api::HubLease) -> String {
     match lease.follow_workers {

@@ -2,59 +2,55 @@
 
 use std::time::Instant;
 
-use api::{LinkRole, LinkState};
+use api::{LinkRole, LinkState, Operation as _};
 use clap::Args;
 use runtime::observe::codes;
 
 use super::{STALLED_MAX, status};
-use crate::args::Global;
+use crate::args::{Global, Op};
 use crate::client::Client;
 use crate::commands::backup::progress::POLL_EVERY;
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
-use crate::output;
+use crate::output::{self, Document};
 
 /// Arguments of `outlast link delete`.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// Task hub name
-    #[arg(value_name = "HUB")]
-    name: String,
-    /// Leave the link even if the store is unreachable, attesting that the standby has not taken over and will not
-    #[arg(long)]
-    force: bool,
-    /// On the standby, erase its copy even if that may be the last one
-    #[arg(long)]
-    discard_copy: bool,
-    /// Keep the current link, and only give up the pending fence (OL-6038) in this permanently lost store
-    #[arg(long, value_name = "URL", conflicts_with_all = ["discard_copy", "dry_run"])]
-    forget_store: Option<String>,
+    #[command(flatten)]
+    op: Op<api::DeleteLink>,
     /// Show the link without changing anything
-    #[arg(long)]
+    #[arg(long, conflicts_with = "forget_store")]
     dry_run: bool,
     #[command(flatten)]
     consent: Consent,
 }
 
 impl Delete {
-    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, force, discard_copy, forget_store, dry_run, consent } = self;
-        let query = api::DeleteLinkQuery { force, discard_copy, forget_store };
-        if let Some(url) = &query.forget_store {
-            consent
-                .check(&format!("forget {url}, whose return could then give task hub {name:?} two owners"))?;
-            client.send(api::delete_link(&name, &query)).await?;
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let (name, Some(url)) = (&self.op.hub, &self.op.query.forget_store) else {
+            return driver::run(&self, self.dry_run, self.consent, global).await;
+        };
+        let show = async |_| {
             global.hint(&format!(
                 "task hub {name:?} no longer waits for {url}; keep its former cluster stopped"
             ));
-            output::print_done(
-                &serde_json::json!({"schema": api::SCHEMA, "hub": name, "forgotten": url}),
-                global,
-            )?;
-            return Ok(Exit::Done);
-        }
-        let link = client.send(api::show_link(&name)).await?;
+            let json = serde_json::json!({"schema": api::SCHEMA, "hub": name, "forgotten": url});
+            output::print_done(&json, global).map(|()| Exit::Done)
+        };
+        let question = format!("forget {url}, whose return could then give task hub {name:?} two owners");
+        driver::send(self.op.request()).confirm(self.consent, question).then(global, show).await
+    }
+}
+
+impl Change for Delete {
+    type Plan = Document<api::HubLink>;
+    /// The state that the link had.
+    type Started = LinkState;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        let api::DeleteLinkQuery { force, discard_copy, .. } = self.op.query;
+        let link = Client::of(global).send(api::show_link(&self.op.hub)).await?;
         match link.role {
             LinkRole::Owner if force => global.hint(
                 "warning: without the store, the standby does not learn of this. If it fails over, the hub has two \
@@ -65,20 +61,34 @@ impl Delete {
             ),
             LinkRole::Owner | LinkRole::Standby => {}
         }
-        if dry_run {
-            hint_dry_run(true, global);
-            return status::print_link(&link, global);
-        }
-        consent.check(&format!("end the link of task hub {name:?} and discard the standby's copy"))?;
-        client.send(api::delete_link(&name, &query)).await?;
-        if force
-            && matches!(link.state, LinkState::SwitchingOver | LinkState::FailingOver | LinkState::Promoting)
+        Ok(link)
+    }
+
+    async fn report(&self, link: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        status::print_link(&link, global)
+    }
+
+    fn review(&self, _: &Self::Plan, _: &Global) -> Result<Review, Failed> {
+        Ok(Review::Confirm(format!(
+            "end the link of task hub {:?} and discard the standby's copy",
+            self.op.hub
+        )))
+    }
+
+    async fn apply(&self, link: Self::Plan, global: &Global) -> Result<LinkState, Failed> {
+        Client::of(global).send(self.op.request()).await.map(|_| link.state)
+    }
+
+    async fn follow(&self, state: LinkState, global: &Global) -> Result<Exit, Failed> {
+        let name = &self.op.hub;
+        if self.op.query.force
+            && matches!(state, LinkState::SwitchingOver | LinkState::FailingOver | LinkState::Promoting)
         {
             global.hint(&format!(
                 "if the hub stays frozen, delete the link in both clusters, then run on the owner: outlast hub thaw {name}"
             ));
         }
-        until_removed(client, &name, global).await
+        until_removed(&Client::of(global), name, global).await
     }
 }
 

@@ -6,19 +6,18 @@ mod takeover;
 
 use std::time::{Duration, Instant};
 
-use api::{HubLink, LinkState};
+use api::{HubLink, LinkState, Operation as _};
 use clap::Subcommand;
 use runtime::observe::codes;
 
 use super::backup::progress::{follow_job, transferred};
 use super::backup::replay::Selection;
-use crate::args::Global;
+use crate::args::{Confirmed, Global, Op};
 use crate::client::Client;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{Document, cell};
 
-/// These requests wait for the backup store.
-const STORE_WAIT: Duration = Duration::from_secs(60);
 /// How long a command waits for a link that is neither ready nor downloading.
 const STALLED_MAX: Duration = Duration::from_secs(30);
 
@@ -27,15 +26,8 @@ const STALLED_MAX: Duration = Duration::from_secs(30);
 pub(crate) enum Link {
     /// Make this cluster the standby of a task hub in another cluster, or follow it to a new location
     Create {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        /// The location to which the owner backs the hub up
-        #[arg(long, value_name = "URL")]
-        from: String,
-        /// Archive ID, if the location holds several hubs of this name
-        #[arg(long, value_name = "ID")]
-        archive: Option<String>,
+        #[command(flatten)]
+        op: Op<api::CreateLink>,
         /// Return without waiting for the standby to catch up
         #[arg(long)]
         no_wait: bool,
@@ -48,7 +40,7 @@ pub(crate) enum Link {
         name: Option<String>,
     },
     /// Take a task hub over without loss. Run it on the standby, also to fail back
-    Switchover(takeover::Switchover),
+    Switchover(Confirmed<api::SwitchOver>),
     /// Take a task hub over when its owner is gone. Run it on the standby
     Failover(takeover::Failover),
     /// Show the receipt of a switchover or failover, with the lost requests
@@ -89,13 +81,13 @@ fn lease_trade_off(lease_ms: Option<u64>) -> String {
 
 impl Link {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let client = Client::of(global).waiting(STORE_WAIT);
+        let client = Client::of(global);
         match self {
-            Self::Create { name, from, archive, no_wait } => {
+            Self::Create { op, no_wait } => {
+                let name = &op.hub;
                 let was_owner =
-                    client.send(api::show_link(&name)).await.is_ok_and(|it| it.role == api::LinkRole::Owner);
-                let link =
-                    client.send(api::create_link(&name, &api::CreateLinkRequest { from, archive })).await;
+                    client.send(api::show_link(name)).await.is_ok_and(|it| it.role == api::LinkRole::Owner);
+                let link = client.send(op.request()).await;
                 let link = link.map_err(|failed| match failed.is(&codes::LINK_REPLACED) {
                     true => failed.not_happened("this cluster has retired its hub and left the link"),
                     false => failed,
@@ -103,14 +95,18 @@ impl Link {
                 if was_owner {
                     global.hint(&format!("another cluster has taken over. Writes that it lacks remain here in a deleted hub; `outlast hub list` shows it as {name:.44}-retired-NUMBER"));
                 }
-                let link = if no_wait { link } else { until_ready(&client, &name, global).await? };
+                let link = if no_wait { link } else { until_ready(&client, name, global).await? };
                 let exit = status::print_link(&link, global)?;
                 global.hint(&lease_trade_off(link.lease_ms));
                 Ok(exit)
             }
             Self::Status { name } => status::run(&client, name, global).await,
-            Self::Switchover(switchover) => Box::pin(switchover.run(&client, global)).await,
-            Self::Failover(failover) => Box::pin(failover.run(&client, global)).await,
+            Self::Switchover(Confirmed { op, consent }) => {
+                driver::run(&op.0, op.body.dry_run, consent, global).await
+            }
+            Self::Failover(failover) => {
+                driver::run(&failover, failover.dry_run, failover.consent, global).await
+            }
             Self::Receipt { name, number, attest_latest_disk } => {
                 let last = client.send(api::show_link(&name)).await?.receipts.last().map(|it| it.id);
                 let number = number.or(last).ok_or_else(|| no_receipt(&name, "switchover or failover"))?;
@@ -124,10 +120,9 @@ impl Link {
                 let link = client.send(api::show_link(&name)).await?;
                 let last = link.receipts.iter().rfind(|it| it.kind == api::TransferKind::Failover);
                 let number = number.or(last.map(|it| it.id)).ok_or_else(|| no_receipt(&name, "failover"))?;
-                let window = api::ReplayRequest { failover: Some(number), ..api::ReplayRequest::default() };
-                Box::pin(selection.replay(&name, window, global)).await
+                selection.replay(&name, Some(number), global).await
             }
-            Self::Delete(delete) => Box::pin(delete.run(&client, global)).await,
+            Self::Delete(delete) => delete.run(global).await,
         }
     }
 }

@@ -4,7 +4,6 @@ use api::{HubLink, LinkReceipt, LinkState};
 
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::backup::is_table;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -92,7 +91,7 @@ fn hint_fences(warnings: &[api::Warning], global: &Global) {
 
 pub(super) fn print_link(link: &Document<HubLink>, global: &Global) -> Result<Exit, Failed> {
     output::show(link, LINK, global)?;
-    if is_table(global) && !link.receipts.is_empty() {
+    if global.is_table() && !link.receipts.is_empty() {
         output::print("\n")?;
         output::show_list(link, "receipts", &link.receipts, RECEIPT, global)?;
     }
@@ -103,7 +102,7 @@ pub(super) fn print_link(link: &Document<HubLink>, global: &Global) -> Result<Ex
 
 pub(super) fn print_receipt(receipt: &Document<LinkReceipt>, global: &Global) -> Result<Exit, Failed> {
     output::show(receipt, RECEIPT, global)?;
-    if is_table(global) && !receipt.lost_requests.is_empty() {
+    if global.is_table() && !receipt.lost_requests.is_empty() {
         output::print("\n")?;
         output::show_list(receipt, "lost_requests", &receipt.lost_requests, LOST, global)?;
         global.hint(&format!(

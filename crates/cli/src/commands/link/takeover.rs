@@ -1,117 +1,102 @@
 //! `outlast link switchover` and `failover`: plan, confirmation, progress and receipt.
 
-use std::time::Duration;
-
-use api::{FailoverPlan, HubLink, LinkState};
+use api::{FailoverPlan, HubLink, LinkState, Operation as _};
 use clap::Args;
 use runtime::observe::codes;
 
 use super::{activity, status, until_ready};
-use crate::args::{Global, duration};
+use crate::args::{Global, Op};
 use crate::client::Client;
-use crate::commands::backup::is_table;
 use crate::commands::backup::progress::follow_job;
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, cell};
-
-/// Arguments of `outlast link switchover`.
-#[derive(Debug, Args)]
-pub(crate) struct Switchover {
-    /// Task hub name
-    #[arg(value_name = "HUB")]
-    name: String,
-    /// Abort if ownership has not moved after this long [default: 30s]
-    #[arg(long, value_name = "DURATION", value_parser = parse_limit)]
-    abort_after: Option<Duration>,
-    /// Proceed although nodes of the owner are unreachable. Writes that are queued on them are lost
-    #[arg(long)]
-    ignore_unreachable: bool,
-    /// Check that the standby is ready, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-    #[command(flatten)]
-    consent: Consent,
-}
+use crate::output::{self, Document, cell};
 
 /// Arguments of `outlast link failover`.
 #[derive(Debug, Args)]
 pub(crate) struct Failover {
-    /// Task hub name
-    #[arg(value_name = "HUB")]
-    name: String,
-    /// Take over with this cluster's own copy, because the backup store is lost too. The owner must stay down
-    #[arg(long)]
-    without_store: bool,
+    #[command(flatten)]
+    op: Op<api::PlanFailover>,
     /// Proceed only if the plan still has this hash, which --dry-run prints
     #[arg(long, value_name = "HASH")]
     plan: Option<String>,
     /// Show the plan without changing anything
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     #[command(flatten)]
-    consent: Consent,
+    pub(super) consent: Consent,
 }
 
-fn parse_limit(text: &str) -> Result<Duration, String> {
-    duration::parse_within(text, 1_000..=3_600_000)
-}
+impl Change for api::SwitchOver {
+    /// The server checks the standby when it is asked to switch over.
+    type Plan = ();
+    type Started = Document<HubLink>;
 
-impl Switchover {
-    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, abort_after, ignore_unreachable, dry_run, consent } = self;
-        let timeout_seconds = abort_after.and_then(|limit| u32::try_from(limit.as_secs()).ok());
-        let request = api::SwitchoverRequest { timeout_seconds, ignore_unreachable, dry_run };
-        if dry_run {
-            let link = client.dry_if(true).send(api::switch_over(&name, &request)).await?;
-            hint_dry_run(true, global);
-            return status::print_link(&link, global);
-        }
-        if ignore_unreachable {
-            consent.check("give up any writes that are queued on the owner's unreachable nodes")?;
-        }
-        let started = match client.send(api::switch_over(&name, &request)).await {
+    async fn plan(&self, _: &Global) -> Result<(), Failed> {
+        Ok(())
+    }
+
+    async fn report(&self, (): (), global: &Global) -> Result<Exit, Failed> {
+        status::print_link(&Client::of(global).send(self.request()).await?, global)
+    }
+
+    fn review(&self, (): &(), _: &Global) -> Result<Review, Failed> {
+        let question = "give up any writes that are queued on the owner's unreachable nodes";
+        Ok(if self.body.ignore_unreachable { Review::Confirm(question.to_owned()) } else { Review::Proceed })
+    }
+
+    async fn apply(&self, (): (), global: &Global) -> Result<Self::Started, Failed> {
+        let client = Client::of(global);
+        match client.send(self.request()).await {
             Err(failed) if failed.is(&codes::LINK_NOT_READY) => {
                 // A first copy is worth waiting for, but not one that has stopped following.
-                let link = client.send(api::show_link(&name)).await?;
+                let link = client.send(api::show_link(&self.hub)).await?;
                 if link.state == LinkState::Syncing && link.lag_ms.is_some() && link.problem.is_some() {
                     return Err(failed);
                 }
-                until_ready(client, &name, global).await?;
-                client.send(api::switch_over(&name, &request)).await?
+                until_ready(&client, &self.hub, global).await?;
+                client.send(self.request()).await
             }
-            started => started?,
-        };
-        finish(client, &started, global).await
+            started => started,
+        }
+    }
+
+    async fn follow(&self, started: Self::Started, global: &Global) -> Result<Exit, Failed> {
+        finish(&Client::of(global), &started, global).await
     }
 }
 
-impl Failover {
-    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let (name, without_store) = (&self.name, self.without_store);
-        let plan = client.send(api::plan_failover(name, &api::FailoverQuery { without_store })).await?;
-        if is_table(global) {
-            output::print(&text(&plan))?;
-        } else if !self.dry_run {
-            global.hint(&text(&plan));
-        }
-        if self.dry_run {
-            output::print_done(&plan.json, global)?;
-            hint_dry_run(true, global);
-            return Ok(Exit::Done);
-        }
-        let attest_owner_down = plan.lease_wait_ms.is_none();
-        let attestation = if attest_owner_down { "attest that the owner is down, and " } else { "" };
-        self.consent.check(&format!("{attestation}fail task hub {name:?} over to this cluster"))?;
+impl Change for Failover {
+    type Plan = Document<FailoverPlan>;
+    type Started = Document<HubLink>;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        Client::of(global).send(self.op.request()).await
+    }
+
+    async fn report(&self, plan: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        output::print_report(&text(&plan), &plan.json, global)
+    }
+
+    fn review(&self, plan: &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        driver::preview(&text(plan), global)?;
+        let attestation =
+            if plan.lease_wait_ms.is_none() { "attest that the owner is down, and " } else { "" };
+        Ok(Review::Confirm(format!("{attestation}fail task hub {:?} over to this cluster", self.op.hub)))
+    }
+
+    async fn apply(&self, plan: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
         let request = api::FailoverRequest {
-            plan: self.plan.unwrap_or_else(|| plan.plan.clone()),
-            attest_owner_down,
-            without_store,
+            attest_owner_down: plan.lease_wait_ms.is_none(),
+            plan: self.plan.clone().unwrap_or(plan.value.plan),
+            without_store: self.op.query.without_store,
         };
-        let started = client.send(api::fail_over(name, &request)).await?;
-        let exit = finish(client, &started, global).await?;
-        if without_store {
+        Client::of(global).send(api::fail_over(&self.op.hub, &request)).await
+    }
+
+    async fn follow(&self, started: Self::Started, global: &Global) -> Result<Exit, Failed> {
+        let (name, exit) = (&self.op.hub, finish(&Client::of(global), &started, global).await?);
+        if self.op.query.without_store {
             global.hint(&format!(
                 "the hub has no backup until the store returns or you run: outlast backup enable {name} --to URL --allow-incomplete-backup"
             ));

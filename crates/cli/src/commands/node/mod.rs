@@ -6,12 +6,14 @@ mod queued;
 
 use std::time::{Duration, Instant};
 
+use api::Operation as _;
+use api::args::duration;
 use clap::Subcommand;
 use runtime::observe::codes;
 
-use crate::args::{Global, duration};
+use crate::args::{Confirmed, Global, Op};
 use crate::client::Client;
-use crate::commands::consent::Consent;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -21,68 +23,32 @@ pub(crate) enum Node {
     /// List the nodes of the cluster
     List,
     /// Show a node
-    Show {
-        /// Node id or name
-        node: String,
-    },
+    Show(Op<api::ShowNode>),
     /// Move all replicas and service instances off a node, and place no new ones on it
-    Drain {
-        /// Node id or name
-        node: String,
-        /// Proceed even if some replicas or instances have no destination and must stay
-        #[arg(long)]
-        force: bool,
-        /// Check for blockers without changing anything
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Drain(Op<api::DrainNode>),
     /// Limit the number of replicas on a node
+    #[command(group = clap::ArgGroup::new("limit").args(["replicas", "unlimited"]).required(true))]
     Capacity {
-        /// Node id or name
-        node: String,
-        /// Maximum number of replicas, including the catalog's
-        #[arg(long, value_name = "COUNT", required_unless_present = "unlimited")]
-        replicas: Option<u32>,
-        /// How many of those replicas new task hubs and load balancing leave free for failover
-        #[arg(long, value_name = "COUNT", conflicts_with = "unlimited")]
-        reserve: Option<u32>,
+        #[command(flatten)]
+        op: Op<api::LimitNode>,
         /// Remove the limit
-        #[arg(long, conflicts_with = "replicas")]
+        #[arg(long, conflicts_with = "reserve")]
         unlimited: bool,
     },
     /// Allow replicas on a drained node again
-    Resume {
-        /// Node id or name
-        node: String,
-    },
+    Resume(Op<api::ResumeNode>),
     /// Permanently remove an empty node from the cluster
-    Remove {
-        /// Node id or name
-        node: String,
-        /// Proceed even if the node is unreachable, runs a needed service instance, or has queued writes, which are then never delivered
-        #[arg(long)]
-        force: bool,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Remove(Confirmed<api::RemoveNode>),
     /// Drain a node, wait until it is empty, and remove it permanently
     Decommission {
-        /// Node id or name
-        node: String,
-        /// Maximum time to wait for the node to become empty
-        #[arg(long, alias = "within", value_name = "DURATION", value_parser = duration::parse, default_value = "10m")]
-        timeout: Duration,
-        /// Do not wait for queued writes or service instances. Use this if the node is lost
-        #[arg(long)]
-        force: bool,
         #[command(flatten)]
-        consent: Consent,
+        removal: Confirmed<api::RemoveNode>,
+        /// Maximum time to wait for the node to become empty
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "10m")]
+        timeout: Duration,
     },
     /// Confirm that the contacted node's clock is right, so that its timers and retention follow it
-    ConfirmClock {
-        #[command(flatten)]
-        consent: Consent,
-    },
+    ConfirmClock(Confirmed<api::ConfirmClock>),
     /// Manage writes that a node has queued while no leader was reachable
     #[command(subcommand)]
     Queued(queued::Queued),
@@ -123,57 +89,61 @@ fn held(node: &api::ClusterNode) -> String {
     node.replicas.to_string() + &node.capacity.map(|capacity| format!(" of {capacity}")).unwrap_or_default()
 }
 
-async fn confirm_clock(client: &Client, consent: Consent, global: &Global) -> Result<Exit, Failed> {
-    let shown = client.send(api::status()).await?.value.as_of;
-    consent.check(&format!(
-        "accept {shown} as the time, fire the timers and delete the data that are due by then"
-    ))?;
-    output::print_done(&client.send(api::confirm_clock()).await?.json, global)?;
-    global.hint(&format!("confirmed the clock, which showed {shown}"));
-    Ok(Exit::Done)
+async fn confirm_clock(confirm: Confirmed<api::ConfirmClock>, global: &Global) -> Result<Exit, Failed> {
+    let shown = Client::of(global).send(api::status()).await?.value.as_of;
+    let question =
+        format!("accept {shown} as the time, fire the timers and delete the data that are due by then");
+    let show = async |done: Document<()>| {
+        output::print_done(&done.json, global)?;
+        global.hint(&format!("confirmed the clock, which showed {shown}"));
+        Ok(Exit::Done)
+    };
+    driver::send(confirm.op.request()).confirm(confirm.consent, question).then(global, show).await
+}
+
+/// Prints a node, and what has happened to it.
+fn show(node: &Document<api::ClusterNode>, change: Option<&str>, global: &Global) -> Result<Exit, Failed> {
+    hint_cached(node.cached_at.as_deref(), global);
+    if let Some(change) = change {
+        global.hint(&format!("node {} {change}", cell::plain(&node.name)));
+    }
+    output::show(node, COLUMNS, global)
 }
 
 impl Node {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
-        let (node, hint) = match self {
+        let (request, change) = match self {
             Self::List => {
                 let list = client.send(api::list_nodes()).await?;
                 output::show_list(&list, "nodes", &list.nodes, COLUMNS, global)?;
                 hint_cached(list.cached_at.as_deref(), global);
                 return Ok(Exit::Done);
             }
-            Self::ConfirmClock { consent } => return confirm_clock(&client, consent, global).await,
+            Self::ConfirmClock(confirm) => return confirm_clock(confirm, global).await,
             Self::Queued(queued) => return queued.run(global).await,
-            Self::Show { node } => (client.send(api::show_node(&node)).await?, None),
-            Self::Drain { node, force, dry_run } => {
-                let request = api::drain_node(&node, &api::DrainQuery { force, dry_run });
-                let hint = if dry_run { "can be drained; nothing was changed" } else { "is draining" };
-                (client.dry_if(dry_run).send(request).await?, Some(hint))
+            Self::Decommission { removal: Confirmed { op, consent }, timeout } => {
+                let apply = async || {
+                    client.send(api::drain_node(&op.node, &api::DrainQuery::default())).await?;
+                    show(&remove_when_empty(&client, op.request(), timeout).await?, Some(REMOVED), global)
+                };
+                let question = format!("drain node {:?} and permanently remove it from the cluster", op.node);
+                return driver::confirm_and(consent, question, global, apply).await;
             }
-            Self::Decommission { node, timeout, force, consent } => {
-                consent.check(&format!("drain node {node:?} and permanently remove it from the cluster"))?;
-                client.send(api::drain_node(&node, &api::DrainQuery::default())).await?;
-                let removal = api::remove_node(&node, &api::RemoveNodeQuery { force });
-                (remove_when_empty(&client, removal, timeout).await?, Some(REMOVED))
+            Self::Show(op) => (driver::send(op.request()), None),
+            Self::Drain(op) if op.query.dry_run => (driver::send(op.request()), Some("can be drained")),
+            Self::Drain(op) => (driver::send(op.request()), Some("is draining")),
+            Self::Capacity { op, .. } if op.body.reserve > op.body.replicas => {
+                return Err(Failed::usage("--reserve cannot exceed --replicas"));
             }
-            Self::Capacity { node, replicas, reserve, unlimited: _ } => {
-                if reserve > replicas {
-                    return Err(Failed::usage("--reserve cannot exceed --replicas"));
-                }
-                (client.send(api::limit_node(&node, &api::NodeCapacity { replicas, reserve })).await?, None)
-            }
-            Self::Resume { node } => (client.send(api::resume_node(&node)).await?, None),
-            Self::Remove { node, force, consent } => {
-                consent.check(&format!("permanently remove node {node:?} from the cluster"))?;
-                (client.send(api::remove_node(&node, &api::RemoveNodeQuery { force })).await?, Some(REMOVED))
+            Self::Capacity { op, unlimited: _ } => (driver::send(op.request()), None),
+            Self::Resume(op) => (driver::send(op.request()), None),
+            Self::Remove(Confirmed { op, consent }) => {
+                let question = format!("permanently remove node {:?} from the cluster", op.node);
+                (driver::send(op.request()).confirm(consent, question), Some(REMOVED))
             }
         };
-        hint_cached(node.cached_at.as_deref(), global);
-        if let Some(hint) = hint {
-            global.hint(&format!("node {} {hint}", cell::plain(&node.name)));
-        }
-        output::show(&node, COLUMNS, global)
+        request.then(global, async |node| show(&node, change, global)).await
     }
 }
 

@@ -2,11 +2,12 @@
 //!
 //! They come from `--queue-when-unreachable`.
 
+use api::Operation as _;
 use clap::Subcommand;
 
-use crate::args::Global;
+use crate::args::{Confirmed, Global};
 use crate::client::Client;
-use crate::commands::consent::Consent;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column, wide};
 
@@ -16,20 +17,9 @@ pub(crate) enum Queued {
     /// List the queued writes of the contacted node, and recent outcomes
     List,
     /// Resend a queued write whose outcome is unknown. Check first that it was not applied
-    #[command(alias = "send")]
-    Resend {
-        /// Number of the write
-        number: u64,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Resend(Confirmed<api::SendQueued>),
     /// Discard a queued write
-    Drop {
-        /// Number of the write
-        number: u64,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Drop(Confirmed<api::DropQueued>),
 }
 
 const COLUMNS: &[Column<api::QueuedWrite>] = &[
@@ -45,21 +35,19 @@ const COLUMNS: &[Column<api::QueuedWrite>] = &[
 
 impl Queued {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let client = Client::of(global);
-        let request = match self {
+        match self {
             Self::List => {
-                let list = client.send(api::list_queued()).await?;
-                return output::show_hub_list(&list, "queued", &list.queued, COLUMNS, global);
+                let list = Client::of(global).send(api::list_queued()).await?;
+                output::show_hub_list(&list, "queued", &list.queued, COLUMNS, global)
             }
-            Self::Resend { number, consent } => {
-                consent.check(&format!("resend write {number}, at the risk of applying it twice"))?;
-                api::send_queued(number)
+            Self::Resend(Confirmed { op, consent }) => {
+                let question = format!("resend write {}, at the risk of applying it twice", op.number);
+                driver::send(op.request()).confirm(consent, question).show(COLUMNS, global).await
             }
-            Self::Drop { number, consent } => {
-                consent.check(&format!("drop write {number}"))?;
-                api::drop_queued(number)
+            Self::Drop(Confirmed { op, consent }) => {
+                let question = format!("drop write {}", op.number);
+                driver::send(op.request()).confirm(consent, question).show(COLUMNS, global).await
             }
-        };
-        output::show(&client.send(request).await?, COLUMNS, global)
+        }
     }
 }

@@ -1,26 +1,17 @@
 //! `outlast recovery decide`: keeps the data that survived, or replaces the hub from its backup.
 
 use api::{DataLossDecision, RecoveryStage};
-use clap::{Args, ValueEnum};
+use clap::Args;
 use runtime::observe::codes;
 
 use super::receipts;
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::backup::omissions;
-use crate::commands::backup::source::Source;
-use crate::commands::hint_dry_run;
-use crate::commands::restore::Review;
+use crate::commands::restore::{Restore, RunMode};
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
 use crate::output::cell;
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Choice {
-    /// Continue with the data that survived
-    Keep,
-    /// Replace the whole task hub from its backup
-    Restore,
-}
 
 /// Arguments of `outlast recovery decide`.
 #[derive(Debug, Args)]
@@ -28,56 +19,41 @@ pub(crate) struct Decide {
     /// Task hub name
     #[arg(value_name = "HUB")]
     name: String,
-    /// What to do
-    #[arg(ignore_case = true)]
-    decision: Choice,
-    /// With keep: do not wait until the partitions have their minimum number of replicas
-    #[arg(long)]
-    accept_single_copy: bool,
     #[command(flatten)]
-    source: Source,
+    request: api::DecideRequest,
     #[command(flatten)]
-    review: Review,
+    source: api::BackupSource,
+    #[command(flatten)]
+    mode: RunMode,
 }
 
 impl Decide {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, decision, accept_single_copy, source, review } = self;
-        let (client, source) = (Client::of(global), source.body());
+        let Self { name, request, source, mode } = self;
+        let (client, decision) = (Client::of(global), request.decision);
         let selects_backup = source.at.is_some() || source.from.is_some() || source.archive.is_some();
-        let decision = match decision {
-            Choice::Keep if selects_backup => {
+        match decision {
+            DataLossDecision::Keep if selects_backup => {
                 return Err(Failed::usage("--at, --from and --archive apply only to restore"));
             }
-            Choice::Restore if accept_single_copy => {
+            DataLossDecision::Restore if request.accept_single_copy => {
                 return Err(Failed::usage("--accept-single-copy applies only to keep"));
             }
-            Choice::Keep => DataLossDecision::Keep,
-            Choice::Restore => DataLossDecision::Restore,
-        };
+            DataLossDecision::Keep | DataLossDecision::Restore => {}
+        }
         let job = pending(&client, &name, global).await?;
         let is_open = matches!(job.stage, RecoveryStage::AwaitingDecision | RecoveryStage::Replicating);
-        let record = api::decide_recovery(job.id, &api::DecideRequest { decision, accept_single_copy });
+        let record = api::decide_recovery(job.id, &request);
         match (decision, job.stage) {
             (DataLossDecision::Restore, _) if is_open => {
                 let hubs = vec![api::RestoreTarget { hub: name.clone(), new_name: None, replace: true }];
                 let planning = api::plan_restore(&api::RestoreRequest { hubs, source, ..Default::default() });
-                review.run(planning, Some(record), global).await.map_err(|it| it.with_hub(Some(&name)))
-            }
-            (DataLossDecision::Keep, _) if is_open && review.dry_run => {
-                receipts::show(job.id, global).await.inspect(|_| hint_dry_run(true, global))
+                let restore = Restore { planning, decision: Some(record), mode };
+                restore.run(global).await.map_err(|it| it.with_hub(Some(&name)))
             }
             (DataLossDecision::Keep, _) if is_open => {
-                if !review.consent.is_given() {
-                    global.hint(
-                        &(receipts::partitions_text(&job.partitions)
-                            + &omissions::text(omissions::MISSED, &job.missed)),
-                    );
-                }
-                let loss = cell::plain(&job.data_loss);
-                review.consent.check(&format!("resume task hub {name:?}, in which data loss is {loss}"))?;
-                client.send(record).await?;
-                receipts::print(&receipts::wait(&client, job.id, global).await?, global).await
+                driver::run(&Keep { job, record, consent: mode.consent }, mode.dry_run, mode.consent, global)
+                    .await
             }
             (DataLossDecision::Keep, RecoveryStage::Done) => {
                 global.hint(&format!("recovery {} of task hub {name} has already finished", job.id));
@@ -97,6 +73,46 @@ impl Decide {
                 Err(Failed::new(Exit::RefusedForSafety, &codes::RECOVERY_REFUSED, why).next(next))
             }
         }
+    }
+}
+
+/// The decision to continue with the data that survived. The recovery's receipt is its plan.
+struct Keep {
+    job: api::Recovery,
+    record: api::Request<api::Recovery>,
+    consent: Consent,
+}
+
+impl Change for Keep {
+    type Plan = ();
+    type Started = ();
+
+    async fn plan(&self, _: &Global) -> Result<(), Failed> {
+        Ok(())
+    }
+
+    async fn report(&self, (): (), global: &Global) -> Result<Exit, Failed> {
+        receipts::show(self.job.id, global).await
+    }
+
+    fn review(&self, (): &(), global: &Global) -> Result<Review, Failed> {
+        let api::Recovery { hub, partitions, missed, data_loss, .. } = &self.job;
+        if !self.consent.is_given() {
+            global
+                .hint(&(receipts::partitions_text(partitions) + &omissions::text(omissions::MISSED, missed)));
+        }
+        Ok(Review::Confirm(format!(
+            "resume task hub {hub:?}, in which data loss is {}",
+            cell::plain(data_loss)
+        )))
+    }
+
+    async fn apply(&self, (): (), global: &Global) -> Result<(), Failed> {
+        Client::of(global).send(self.record.clone()).await.map(drop)
+    }
+
+    async fn follow(&self, (): (), global: &Global) -> Result<Exit, Failed> {
+        receipts::print(&receipts::wait(&Client::of(global), self.job.id, global).await?, global).await
     }
 }
 

@@ -6,29 +6,26 @@ mod policy;
 mod receipts;
 pub(super) mod recover;
 pub(super) mod replicas;
-mod status;
+pub(super) mod status;
 
 use clap::Subcommand;
 
-use crate::args::Global;
+use crate::args::{Global, Op};
 use crate::failed::{Exit, Failed};
 
 /// Subcommands of `outlast recovery`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recovery {
-    /// Show the partitions without a quorum, what their replicas hold, and what to do. Works on any running node
-    Status,
+    /// Diagnose a disaster and print the next command. Works on any running node, and with --config or --from on none
+    Status(status::Status),
     /// List running recoveries and recent receipts
     List,
     /// Show a recovery's progress, or its receipt of what was or may have been lost
-    Show {
-        /// Recovery id
-        id: u32,
-    },
+    Show(Op<api::ShowRecoveryReceipt>),
     /// After possible data loss, keep what survived or restore the task hub from its backup
     Decide(decide::Decide),
     /// Show or change a task hub's quorum loss wait and data-loss handler
-    Policy(policy::Policy),
+    Policy(Op<api::SetRecoveryPolicy>),
     /// List, resend or drop the messages whose delivery a recovery could not confirm
     Parked(parked::Parked),
 }
@@ -36,12 +33,12 @@ pub(crate) enum Recovery {
 impl Recovery {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         match self {
-            Self::Status => status::show(global).await,
+            Self::Status(status) => status.run(global).await,
             Self::List => receipts::list(global).await,
-            Self::Show { id } => receipts::show(id, global).await,
+            Self::Show(op) => receipts::show(op.number, global).await,
             Self::Parked(parked) => parked.run(global).await,
             Self::Decide(decide) => decide.run(global).await,
-            Self::Policy(policy) => policy.run(global).await,
+            Self::Policy(op) => policy::run(&op, global).await,
         }
     }
 }

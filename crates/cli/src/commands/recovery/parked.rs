@@ -4,9 +4,7 @@ use api::ParkedAction;
 use clap::Args;
 
 use crate::args::Global;
-use crate::client::Client;
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
+use crate::driver::{self, Consent};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column};
 
@@ -43,20 +41,14 @@ impl Parked {
         let (action, ids) =
             if drop.is_empty() { (ParkedAction::Resend, resend) } else { (ParkedAction::Drop, drop) };
         let request = if ids.is_empty() {
-            api::list_parked_messages(&name)
+            driver::send(api::list_parked_messages(&name))
         } else {
-            if !dry_run {
-                consent.check(&format!(
-                    "{} {} parked messages of {name:?}",
-                    cell::plain(&action),
-                    ids.len()
-                ))?;
-            }
-            api::resolve_parked_messages(&name, &api::ResolveParkedRequest { ids, action, dry_run })
+            let question = format!("{} {} parked messages of {name:?}", cell::plain(&action), ids.len());
+            let body = api::ResolveParkedRequest { ids, action, dry_run };
+            driver::send(api::resolve_parked_messages(&name, &body)).confirm(consent, question)
         };
-        let list = Client::of(global).dry_if(dry_run).send(request).await?;
-        output::show_list(&list, "messages", &list.messages, COLUMNS, global)?;
-        hint_dry_run(dry_run, global);
-        Ok(Exit::Done)
+        request
+            .then(global, async |list| output::show_list(&list, "messages", &list.messages, COLUMNS, global))
+            .await
     }
 }

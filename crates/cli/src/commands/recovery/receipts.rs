@@ -4,8 +4,8 @@ use api::{AffectedMessages, MessageFate, RecoveredPartition, RecoveryStage};
 
 use crate::args::Global;
 use crate::client::Client;
+use crate::commands::backup::omissions;
 use crate::commands::backup::progress::follow_job;
-use crate::commands::backup::{is_table, omissions};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -41,7 +41,7 @@ pub(super) async fn print(receipt: &Document<api::Recovery>, global: &Global) ->
         receipt.annotate("broken_relations", relations.json.clone());
     }
     output::show(&receipt, &Vec::from_iter(COLUMNS.iter().map(|it| column(it.title, it.cell))), global)?;
-    if is_table(global) {
+    if global.is_table() {
         output::print(&partitions_text(&receipt.partitions))?;
         relations.iter().try_for_each(|it| output::print(&relations_text(it)))?;
     }

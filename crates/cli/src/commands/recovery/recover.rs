@@ -1,47 +1,21 @@
 //! `outlast partition recover`: plan, confirmation, progress and receipt.
 
-use std::time::Duration;
-
 use api::RecoveryStage;
 use clap::Args;
 use runtime::observe::codes;
 
 use super::receipts;
-use crate::args::Global;
+use crate::args::{Global, Op};
 use crate::client::Client;
-use crate::commands::backup::is_table;
-use crate::commands::consent::Consent;
-use crate::commands::hint_dry_run;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, cell};
-
-/// Planning waits for every node and for the backup store.
-const PLANNING_MAX: Duration = Duration::from_secs(30);
+use crate::output::{self, Document, cell};
 
 /// Arguments of `outlast partition recover`.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
-    /// Task hub name
-    #[arg(value_name = "HUB")]
-    name: String,
-    /// Every partition of the hub that has no quorum, as `outlast recovery status` lists them
-    #[arg(value_name = "PARTITION", required = true, value_delimiter = ',')]
-    partitions: Vec<u32>,
-    /// Attest that these nodes can never run again, and remove them from the cluster
-    #[arg(long, value_name = "NODE", value_delimiter = ',')]
-    dead: Vec<String>,
-    /// Accept writes before the partitions have the hub's minimum number of replicas
-    #[arg(long)]
-    accept_single_copy: bool,
     #[command(flatten)]
-    review: Review,
-}
-
-#[derive(Debug, Args)]
-struct Review {
-    /// Proceed only if the plan still has this hash, which --dry-run prints
-    #[arg(long, value_name = "HASH")]
-    plan: Option<String>,
+    op: Op<api::StartRecovery>,
     /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -50,47 +24,53 @@ struct Review {
 }
 
 impl Recover {
-    pub(crate) fn new(name: String, partitions: Vec<u32>, consent: Consent) -> Self {
-        Self {
-            name,
-            partitions,
-            dead: Vec::new(),
-            accept_single_copy: false,
-            review: Review { plan: None, dry_run: false, consent },
-        }
+    pub(crate) fn new(hub: String, partitions: Vec<u32>, consent: Consent) -> Self {
+        let body = api::RecoverRequest { partitions, ..Default::default() };
+        Self { op: Op(api::StartRecovery { hub, body }), dry_run: false, consent }
     }
 
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, partitions, dead, accept_single_copy, review } = self;
-        let mut request = api::RecoverRequest { partitions, dead, accept_single_copy, plan: review.plan };
-        let client = Client::of(global).waiting(PLANNING_MAX);
-        let plan = client.dry_if(true).send(api::plan_recovery(&name, &request)).await?;
-        if is_table(global) {
-            output::print(&text(&plan))?;
-        } else if !review.dry_run {
-            global.hint(&text(&plan));
-        }
-        if review.dry_run {
-            output::print_done(&plan.json, global)?;
-            hint_dry_run(true, global);
-            return Ok(Exit::Done);
-        }
-        let (partitions, loss) = (cell::list(&request.partitions), cell::plain(&plan.data_loss));
-        review
-            .consent
-            .check(&format!("recover partitions {partitions} of {name:?} (data loss is {loss})"))?;
-        request.plan = Some(plan.plan.clone());
-        let started = client.send(api::start_recovery(&name, &request)).await.map_err(|failed| {
+        driver::run(&self, self.dry_run, self.consent, global).await
+    }
+}
+
+impl Change for Recover {
+    type Plan = Document<api::RecoveryPlan>;
+    type Started = Document<api::Recovery>;
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
+        Client::of(global).send(api::plan_recovery(&self.op.hub, &self.op.body)).await
+    }
+
+    async fn report(&self, plan: Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        output::print_report(&text(&plan), &plan.json, global)
+    }
+
+    fn review(&self, plan: &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        driver::preview(&text(plan), global)?;
+        let (partitions, loss) = (cell::list(&self.op.body.partitions), cell::plain(&plan.data_loss));
+        Ok(Review::Confirm(format!(
+            "recover partitions {partitions} of {:?} (data loss is {loss})",
+            self.op.hub
+        )))
+    }
+
+    async fn apply(&self, plan: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        let request = api::RecoverRequest { plan: Some(plan.value.plan), ..self.op.body.clone() };
+        Client::of(global).send(api::start_recovery(&self.op.hub, &request)).await.map_err(|failed| {
             if failed.is(&codes::OUTCOME_UNKNOWN) {
                 failed.next("check `outlast recovery list` before you retry")
             } else {
                 failed
             }
-        })?;
+        })
+    }
+
+    async fn follow(&self, started: Self::Started, global: &Global) -> Result<Exit, Failed> {
         let id = started.id;
         global
             .hint(&format!("recovery {id} continues even if this command ends: outlast recovery show {id}"));
-        let receipt = receipts::wait(&client, id, global).await?;
+        let receipt = receipts::wait(&Client::of(global), id, global).await?;
         receipts::print(&receipt, global).await?;
         let why = match receipt.stage {
             RecoveryStage::AwaitingApproval => {

@@ -1,10 +1,9 @@
 //! Lists, follows and cancels restores. They are stored in the catalog, so waiting survives a restart of the node.
 
-use api::RestoreState;
+use api::{Operation as _, RestoreState};
 
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::backup::is_table;
 use crate::commands::backup::progress::{follow_job, transferred};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
@@ -42,10 +41,10 @@ fn show_in_full(job: &Document<api::Restore>, global: &Global) -> Result<Exit, F
     output::show(job, &Vec::from_iter(COLUMNS.iter().map(|it| column(it.title, it.cell))), global)
 }
 
-pub(crate) async fn cancel(id: u32, global: &Global) -> Result<Exit, Failed> {
+pub(crate) async fn cancel(op: &api::CancelRestore, global: &Global) -> Result<Exit, Failed> {
     let client = Client::of(global);
-    client.send(api::cancel_restore(id)).await?;
-    show_in_full(&wait(&client, id, global).await?, global)
+    client.send(op.request()).await?;
+    show_in_full(&wait(&client, op.number, global).await?, global)
 }
 
 async fn wait(client: &Client, id: u32, global: &Global) -> Result<Document<api::Restore>, Failed> {
@@ -70,7 +69,7 @@ pub(super) async fn finish(
     plan: Document<api::RestorePlan>,
     global: &Global,
 ) -> Result<Exit, Failed> {
-    if is_table(global) {
+    if global.is_table() {
         output::print("\n")?;
     }
     for api::Restore { id, hub, .. } in started.iter().filter(|job| job.state == RestoreState::Staging) {
@@ -95,7 +94,9 @@ pub(super) async fn finish(
             true => ("add nodes, or resume it with too few replicas", " --accept-single-copy"),
             false => ("resume it", ""),
         };
-        global.hint(&format!("inspect the restored hub, then {how}: outlast hub thaw {}{flag}", job.hub));
+        let thaw =
+            crate::commands::runnable::complete(&format!("outlast hub thaw {}{flag}", job.hub), global);
+        global.hint(&format!("inspect the restored hub, then {how}: {thaw}"));
     }
     let Some((job, error)) = receipts.iter().find_map(|job| Some((job, job.error.as_ref()?))) else {
         return Ok(Exit::Done);

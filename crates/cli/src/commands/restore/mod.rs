@@ -6,17 +6,16 @@ pub(crate) mod freeze;
 pub(crate) mod jobs;
 mod plan;
 
+use api::Operation as _;
 use clap::Args;
 use runtime::observe::codes;
 
-use super::backup::source::Source;
-use super::backup::{is_table, progress};
-use super::consent::Consent;
-use super::hint_dry_run;
-use crate::args::Global;
+use super::backup::progress;
+use crate::args::{Global, Op};
 use crate::client::Client;
+use crate::driver::{self, Change, Consent, Review};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, cell};
+use crate::output::{self, Document, cell};
 
 /// Arguments of `outlast hub restore`.
 #[derive(Debug, Args)]
@@ -32,20 +31,14 @@ pub(crate) struct RestoreHubs {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
-    source: Source,
-    /// Skip the preview, which reads the whole backup once more
-    #[arg(long)]
-    no_preview: bool,
-    /// Test the backup: only read the store, never fence the source, and send no webhooks
-    #[arg(long)]
-    rehearsal: bool,
+    request: api::RestoreRequest,
     #[command(flatten)]
-    review: Review,
+    mode: RunMode,
 }
 
 impl RestoreHubs {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { names, new_names, replace, source, no_preview, rehearsal, review } = self;
+        let Self { names, new_names, replace, request, mode } = self;
         if !replace && new_names.len() != names.len() {
             return Err(Failed::usage("--as needs exactly one name for each task hub")
                 .next("name them in the same order: outlast hub restore a b --as old-a,old-b"));
@@ -56,17 +49,9 @@ impl RestoreHubs {
             .into_iter()
             .map(|hub| api::RestoreTarget { hub, new_name: new_names.next(), replace })
             .collect();
-        review
-            .run(
-                api::plan_restore(&api::RestoreRequest {
-                    hubs,
-                    source: source.body(),
-                    no_preview,
-                    rehearsal,
-                }),
-                None,
-                global,
-            )
+        let planning = api::plan_restore(&api::RestoreRequest { hubs, ..request });
+        Restore { planning, decision: None, mode }
+            .run(global)
             .await
             .map_err(|it| it.with_hub(only.as_deref()))
     }
@@ -75,50 +60,20 @@ impl RestoreHubs {
 /// Arguments of `outlast cluster restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreCluster {
-    /// Backup location of the lost cluster
-    #[arg(long, value_name = "URL")]
-    from: String,
-    /// Restore point for all hubs, such as 2027-01-05T09:00:00Z or "10m ago" [default: the latest of each hub]
-    #[arg(long, value_name = "TIME")]
-    at: Option<String>,
-    /// Backup id of the lost cluster, if several clusters use the location
-    #[arg(long, value_name = "ID")]
-    cluster: Option<String>,
-    /// Leave out this task hub; repeatable. Required for each hub that had no backup
-    #[arg(long, value_name = "HUB")]
-    skip: Vec<String>,
-    /// Import credentials too, including any that were revoked after the last upload
-    #[arg(long)]
-    with_credentials: bool,
-    /// Test the backup: only read the store, never fence the source, and send no webhooks
-    #[arg(long)]
-    rehearsal: bool,
     #[command(flatten)]
-    review: Review,
+    op: Op<api::PlanClusterRestore>,
+    #[command(flatten)]
+    mode: RunMode,
 }
 
 impl RestoreCluster {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { from, at, cluster, skip, with_credentials, rehearsal, review } = self;
-        review
-            .run(
-                api::plan_cluster_restore(&api::ClusterRestoreRequest {
-                    from,
-                    at,
-                    cluster,
-                    skip,
-                    with_credentials,
-                    rehearsal,
-                }),
-                None,
-                global,
-            )
-            .await
+        Restore { planning: self.op.request(), decision: None, mode: self.mode }.run(global).await
     }
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Review {
+pub(super) struct RunMode {
     /// Show the plan without changing anything
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -126,42 +81,54 @@ pub(super) struct Review {
     pub(super) consent: Consent,
 }
 
-impl Review {
-    /// `decision` is recorded between the confirmation and the start.
-    pub(super) async fn run(
-        self,
-        planning: api::Request<api::BackupTask>,
-        decision: Option<api::Request<api::Recovery>>,
-        global: &Global,
-    ) -> Result<Exit, Failed> {
+/// A restore of task hubs or of a cluster.
+pub(super) struct Restore {
+    pub(super) planning: api::Request<api::BackupTask>,
+    /// Recorded between the confirmation and the start.
+    pub(super) decision: Option<api::Request<api::Recovery>>,
+    pub(super) mode: RunMode,
+}
+
+impl Restore {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        driver::run(&self, self.mode.dry_run, self.mode.consent, global).await
+    }
+}
+
+impl Change for Restore {
+    /// The id of the planning task, and its plan.
+    type Plan = (String, Document<api::RestorePlan>);
+    type Started = (api::RestoreList, Document<api::RestorePlan>);
+
+    async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
         let client = Client::of(global);
-        let task = client.dry_if(true).send(planning).await?.value.id;
+        let task = client.send(self.planning.clone()).await?.value.id;
         let result = progress::follow_task(&client, &task, "planning", global).await?;
-        let plan = progress::part(&result, "plan", result.plan.as_ref())?;
-        if is_table(global) {
-            output::print(&plan::text(&plan))?;
-        } else if !self.dry_run {
-            global.hint(&plan::text(&plan));
-        }
-        if self.dry_run {
-            output::print_done(
-                &serde_json::json!({ "schema": api::SCHEMA, "plan": plan.json, "restores": [] }),
-                global,
-            )?;
-            hint_dry_run(true, global);
-            return Ok(Exit::Done);
-        }
+        Ok((task, progress::part(&result, "plan", result.plan.as_ref())?))
+    }
+
+    async fn report(&self, (_, plan): Self::Plan, global: &Global) -> Result<Exit, Failed> {
+        let json = serde_json::json!({ "schema": api::SCHEMA, "plan": plan.json, "restores": [] });
+        output::print_report(&plan::text(&plan), &json, global)
+    }
+
+    fn review(&self, (_, plan): &Self::Plan, global: &Global) -> Result<Review, Failed> {
+        driver::preview(&plan::text(plan), global)?;
         let hubs = cell::list(plan.hubs.iter().map(|it| &it.hub));
-        self.consent.check(&match &plan.cluster {
+        Ok(Review::Confirm(match &plan.cluster {
             Some(cluster) => format!("restore cluster {} here", cell::plain(&cluster.id)),
             None if plan.hubs.iter().any(|it| it.replaces) => format!("replace {hubs} with the backup"),
             None => format!("create {hubs} from the backup"),
-        })?;
-        if let Some(decision) = decision {
-            client.send(decision).await?;
+        }))
+    }
+
+    async fn apply(&self, (task, plan): Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        let client = Client::of(global);
+        if let Some(decision) = &self.decision {
+            client.send(decision.clone()).await?;
         }
         // With `--yes`, nobody has decided by the preview.
-        let is_unread = self.consent.is_given() && plan.hubs.iter().any(|it| it.replaces);
+        let is_unread = self.mode.consent.is_given() && plan.hubs.iter().any(|it| it.replaces);
         let start = api::StartRestores { plan: task, discard_later_writes: is_unread.then_some(true) };
         let started = client.send(api::start_restores(&start)).await.map_err(|failed| {
             if plan.cluster.is_some() {
@@ -174,6 +141,10 @@ impl Review {
                 failed
             }
         })?;
-        jobs::finish(&client, &started.restores, plan, global).await
+        Ok((started.value, plan))
+    }
+
+    async fn follow(&self, (started, plan): Self::Started, global: &Global) -> Result<Exit, Failed> {
+        jobs::finish(&Client::of(global), &started.restores, plan, global).await
     }
 }

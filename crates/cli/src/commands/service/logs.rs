@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use api::Operation as _;
 use clap::Args;
 
-use crate::args::{Form, Global};
+use crate::args::{Form, Global, Op};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, cell};
@@ -14,25 +15,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Arguments of `outlast service logs`.
 #[derive(Debug, Args)]
 pub(crate) struct Logs {
-    /// Service name
-    name: String,
-    /// Only the instance on this node
-    #[arg(long)]
-    node: Option<String>,
-    /// Number of lines per node
-    #[arg(long, value_name = "LINES", default_value_t = 100)]
-    tail: u16,
+    #[command(flatten)]
+    op: Op<api::ShowServiceLogs>,
     /// Keep printing new output
     #[arg(short, long)]
     follow: bool,
 }
 
 impl Logs {
-    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let mut query = api::ServiceLogQuery { node: self.node, tail: Some(self.tail), cursor: None };
+    pub(super) async fn run(mut self, client: &Client, global: &Global) -> Result<Exit, Failed> {
         let mut unreachable = Vec::new();
         loop {
-            let logs = client.send(api::service_logs(&self.name, &query)).await?;
+            let logs = client.send(self.op.request()).await?;
             if global.output == Form::Json && !self.follow {
                 output::print_done(&logs.json, global)?;
             } else {
@@ -46,7 +40,7 @@ impl Logs {
             if !self.follow {
                 return Ok(Exit::Done);
             }
-            (query.cursor, query.tail) = (Some(logs.value.next), Some(u16::MAX));
+            (self.op.query.cursor, self.op.query.tail) = (Some(logs.value.next), Some(u16::MAX));
             unreachable = logs.value.unreachable;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -56,6 +50,7 @@ impl Logs {
 fn format_line(line: &api::ServiceLogLine, form: Form) -> String {
     match form {
         Form::Json | Form::Jsonl => format!("{}\n", serde_json::json!(line)),
+        Form::Csv => api::csv_line([&line.node, &line.text]),
         Form::Table | Form::Wide | Form::Ids => {
             cell::plain(&format!("{} | {}", line.node, line.text.replace('\t', "    "))) + "\n"
         }

@@ -7,13 +7,15 @@ mod wait;
 
 use std::time::Duration;
 
+use api::Operation as _;
+use api::args::duration;
 use clap::{ArgGroup, Args, Subcommand};
 use runtime::observe::codes;
 
-use self::definition::{DefinitionArgs, parse_pair};
-use crate::args::{Global, duration};
+use self::definition::{Variables, parse_pair};
+use crate::args::{Confirmed, Global, Op};
 use crate::client::Client;
-use crate::commands::consent::Consent;
+use crate::driver;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Document};
 
@@ -29,10 +31,7 @@ pub(crate) enum Service {
         all: bool,
     },
     /// Show a service and its instances
-    Show {
-        /// Service name
-        name: String,
-    },
+    Show(Op<api::ShowService>),
     /// Change the instance count or the eligible nodes
     Scale(Scale),
     /// Roll out a new version one upgrade domain at a time, and roll back if it fails. Omitted settings are kept
@@ -51,54 +50,34 @@ pub(crate) enum Service {
         timeout: Duration,
     },
     /// Stop a service. It can be undeleted
-    Delete {
-        /// Service name
-        name: String,
-        /// Also remove its versions permanently
-        #[arg(long)]
-        purge: bool,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Delete(Confirmed<api::DeleteService>),
     /// Start a deleted service again
-    Undelete {
-        /// Service name
-        name: String,
-    },
+    Undelete(Op<api::UndeleteService>),
     /// List the addresses of a service's ready instances
-    Resolve {
-        /// Service name
-        name: String,
-    },
+    Resolve(Op<api::ResolveService>),
 }
 
 /// Arguments of `outlast service create`.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// Service name
-    name: String,
-    /// Number of instances, at most one per node, or -1 for one on every eligible node
-    #[arg(long, value_name = "COUNT", allow_negative_numbers = true, requires = "command")]
-    instances: i32,
-    /// Run only on nodes with this label; repeatable
+    #[command(flatten)]
+    op: Op<api::CreateService>,
+    /// Run only on nodes with this label
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     labels: Vec<(String, String)>,
     #[command(flatten)]
     wait: wait::WaitArgs,
     #[command(flatten)]
-    definition: DefinitionArgs,
+    variables: Variables,
 }
 
 /// Arguments of `outlast service scale`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true).args(["instances", "labels", "clear_labels"]))]
 pub(crate) struct Scale {
-    /// Service name
-    name: String,
-    /// Number of instances, or -1 for one on every eligible node
-    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
-    instances: Option<i32>,
-    /// Replace the labels that a node must have; repeatable
+    #[command(flatten)]
+    op: Op<api::ScaleService>,
+    /// Replace the labels that a node must have
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     labels: Vec<(String, String)>,
     /// Require no labels
@@ -118,10 +97,11 @@ impl Service {
         let client = Client::of(global);
         let service = match self {
             Self::Create(create) => {
-                let Create { name, instances, labels, wait, definition } = *create;
-                let run = api::ServiceDefinition { hub: Some(global.hub.clone()), ..definition.into_api() };
-                let new = api::NewService { name, instances, labels: labels.into_iter().collect(), run };
-                wait.until_ready(&client, client.send(api::create_service(&new)).await?, global).await?
+                let Create { mut op, labels, wait, variables } = *create;
+                op.body.labels.extend(labels);
+                op.body.run.hub = Some(global.hub.clone());
+                variables.add_to(&mut op.body.run);
+                wait.until_ready(&client, client.send(op.request()).await?, global).await?
             }
             Self::List { all } => {
                 let list = client.send(api::list_services()).await?;
@@ -130,27 +110,25 @@ impl Service {
                 services.retain(|it| global.selects(it.current().map(|it| it.hub.as_str())));
                 return output::show_rows(&Document::list("services", services), tables::SERVICES, global);
             }
-            Self::Show { name } => client.send(api::show_service(&name)).await?,
-            Self::Scale(Scale { name, instances, labels, clear_labels, wait }) => {
-                let labels = (clear_labels || !labels.is_empty()).then(|| labels.into_iter().collect());
-                let request = api::scale_service(&name, &api::ServiceScale { instances, labels });
-                wait.until_ready(&client, client.send(request).await?, global).await?
+            Self::Show(op) => client.send(op.request()).await?,
+            Self::Scale(Scale { mut op, labels, clear_labels, wait }) => {
+                op.body.labels = (clear_labels || !labels.is_empty()).then(|| labels.into_iter().collect());
+                wait.until_ready(&client, client.send(op.request()).await?, global).await?
             }
             Self::Upgrade(upgrade) => return upgrade.run(global).await,
             Self::Logs(logs) => return logs.run(&client, global).await,
             Self::Restart { name, node, timeout } => {
                 wait::restart(&client, &name, node.as_deref(), timeout, global).await?
             }
-            Self::Delete { name, purge, consent } => {
-                consent.check(&format!(
-                    "stop and {} service {name:?}",
-                    if purge { "permanently remove" } else { "delete" }
-                ))?;
-                client.send(api::delete_service(&name, &api::DeleteServiceQuery { purge })).await?
+            Self::Delete(Confirmed { op, consent }) => {
+                let verb = if op.query.purge { "permanently remove" } else { "delete" };
+                let delete = driver::send(op.request())
+                    .confirm(consent, format!("stop and {verb} service {:?}", op.service));
+                return delete.then(global, async |service| tables::show(&service, global)).await;
             }
-            Self::Undelete { name } => client.send(api::undelete_service(&name)).await?,
-            Self::Resolve { name } => {
-                let found = client.send(api::resolve_service(&name)).await?;
+            Self::Undelete(op) => client.send(op.request()).await?,
+            Self::Resolve(op) => {
+                let found = client.send(op.request()).await?;
                 return output::show_list(&found, "endpoints", &found.endpoints, tables::ENDPOINTS, global);
             }
         };

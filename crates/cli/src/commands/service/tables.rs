@@ -2,7 +2,7 @@
 
 use api::{Service, ServiceInstance, ServiceVersion};
 
-use crate::args::{Form, Global};
+use crate::args::Global;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -44,7 +44,7 @@ pub(super) const ENDPOINTS: &[Column<ServiceInstance>] = &[
 
 pub(super) fn show(service: &Document<Service>, global: &Global) -> Result<Exit, Failed> {
     output::show(service, SERVICES, global)?;
-    if matches!(global.output, Form::Table | Form::Wide) && !service.instances.is_empty() {
+    if global.is_table() && !service.instances.is_empty() {
         output::print("\n")?;
         output::show_list(service, "instances", &service.instances, INSTANCES, global)?;
     }

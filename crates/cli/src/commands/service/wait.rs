@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use api::args::duration;
 use api::{Service, ServiceInstance, ServiceInstanceState as State};
 use clap::Args;
 use runtime::observe::codes;
 
-use crate::args::{Global, duration};
+use crate::args::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::Document;

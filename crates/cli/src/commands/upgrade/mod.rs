@@ -5,16 +5,17 @@ mod progress;
 mod reserve;
 mod start;
 
-use api::{UpgradeAction, UpgradeState};
+use api::{Operation as _, UpgradeAction, UpgradeState};
 use clap::{Args, Subcommand};
+use engine::cluster_version::CLUSTER_VERSION_MIN;
 
 pub(super) use self::progress::{check_outcome, unjudged, wait};
 pub(crate) use self::start::{UpgradeCluster, UpgradeService};
-use super::consent::Consent;
-use crate::args::{Form, Global};
+use crate::args::{Confirmed, Global};
 use crate::client::Client;
+use crate::driver::{self, Consent};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, cell, column};
+use crate::output::{self, Column, Document, cell, column};
 
 /// Subcommands of `outlast upgrade`.
 #[derive(Debug, Subcommand)]
@@ -48,10 +49,7 @@ pub(crate) enum Upgrade {
     /// Keep the cluster version from rising, so that nodes can still be rolled back
     Hold,
     /// Let the cluster version rise once every node supports it. This ends rollback
-    Finalize {
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Finalize(Confirmed<api::FinalizeUpgrade>),
 }
 
 #[derive(Debug, Args)]
@@ -85,27 +83,24 @@ const FIELDS: &[Column<api::UpgradeStatus>] = &[
 impl Upgrade {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
+        let show = async |status| show_status(&status, global);
         let allow_idle = matches!(self, Self::Resume { allow_idle: true, .. }).then_some(true);
-        let (action, Followed { target, no_wait, erase_volatile }) = match self {
-            Self::Status { id: None } => return show_status(api::show_upgrade(), global).await,
+        let at_once = |target| Followed { target, no_wait: true, erase_volatile: false };
+        let (action, Followed { target, no_wait, erase_volatile }, consent) = match self {
+            Self::Status { id: None } => return show(client.send(api::show_upgrade()).await?).await,
             Self::Status { id: Some(id) } => {
                 return progress::show(&client.send(api::show_rolling_upgrade(id)).await?, global);
             }
-            Self::Hold => return show_status(api::hold_upgrade(), global).await,
-            Self::Finalize { consent } => {
-                consent.check("finalize the upgrade, after which the previous release cannot run")?;
-                return show_status(api::finalize_upgrade(), global).await;
+            Self::Hold => return driver::send(api::hold_upgrade()).then(global, show).await,
+            Self::Finalize(Confirmed { op, consent }) => {
+                let question = "finalize the upgrade, after which the previous release cannot run";
+                return driver::send(op.request()).confirm(consent, question).then(global, show).await;
             }
             Self::Next(next) => return next.run(&client, global).await,
-            Self::Pause(target) => {
-                (UpgradeAction::Pause, Followed { target, no_wait: true, erase_volatile: false })
-            }
-            Self::Resume { followed, .. } => (UpgradeAction::Resume, followed),
-            Self::Rollback(followed) => (UpgradeAction::Rollback, followed),
-            Self::Abort { target, consent } => {
-                consent.check("abort the upgrade, which leaves nodes on mixed binaries or reverts a whole service at once")?;
-                (UpgradeAction::Abort, Followed { target, no_wait: true, erase_volatile: false })
-            }
+            Self::Pause(target) => (UpgradeAction::Pause, at_once(target), None),
+            Self::Resume { followed, .. } => (UpgradeAction::Resume, followed, None),
+            Self::Rollback(followed) => (UpgradeAction::Rollback, followed, None),
+            Self::Abort { target, consent } => (UpgradeAction::Abort, at_once(target), Some(consent)),
         };
         let body = api::UpgradeActionRequest {
             action,
@@ -113,20 +108,24 @@ impl Upgrade {
             erase_volatile: erase_volatile.then_some(true),
             allow_idle,
         };
-        let request = match &target.service {
+        let mut request = driver::send(match &target.service {
             Some(name) => api::control_service_upgrade(name, &body),
             None => api::control_upgrade(&body),
-        };
-        progress::follow(&client, &client.send(request).await?, no_wait, global).await
+        });
+        if let Some(consent) = consent {
+            let question =
+                "abort the upgrade, which leaves nodes on mixed binaries or reverts a whole service at once";
+            request = request.confirm(consent, question);
+        }
+        request.then(global, async |started| progress::follow(&started, no_wait, global).await).await
     }
 }
 
-async fn show_status(request: api::Request<api::UpgradeStatus>, global: &Global) -> Result<Exit, Failed> {
-    let status = Client::of(global).send(request).await?;
-    output::show(&status, FIELDS, global)?;
-    if matches!(global.output, Form::Table | Form::Wide) && !status.upgrades.is_empty() {
+fn show_status(status: &Document<api::UpgradeStatus>, global: &Global) -> Result<Exit, Failed> {
+    output::show(status, FIELDS, global)?;
+    if global.is_table() && !status.upgrades.is_empty() {
         output::print("\n")?;
-        output::show_list(&status, "upgrades", &status.upgrades, progress::COLUMNS, global)?;
+        output::show_list(status, "upgrades", &status.upgrades, progress::COLUMNS, global)?;
     }
     let is_open =
         |state| !matches!(state, UpgradeState::Completed | UpgradeState::RolledBack | UpgradeState::Aborted);
@@ -135,6 +134,9 @@ async fn show_status(request: api::Request<api::UpgradeStatus>, global: &Global)
         return Ok(Exit::Done);
     }
     global.hint(match (status.version < status.supported, status.held_by.is_some()) {
+        _ if status.version < CLUSTER_VERSION_MIN => {
+            "no task hub is served until every node runs this release, which also ends rollback"
+        }
         (true, true) => "rollback is possible until you run: outlast upgrade finalize",
         (true, false) => "the version rises, and rollback ends, as soon as every node supports it",
         (false, true) => "this node's version is already in effect; the hold applies to the next one",

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use api::args::duration;
 use api::{UpgradeStep, UpgradeStepKind};
 use clap::Args;
 use runtime::observe::codes;
 
 use super::reserve::reserve_stop;
-use crate::args::{Global, duration};
+use crate::args::Global;
 use crate::client::Client;
 use crate::commands::backup::progress::follow_job;
 use crate::failed::{Exit, Failed};
@@ -17,18 +18,11 @@ use crate::output::{self, Column, cell, column};
 /// Arguments of `outlast upgrade next`.
 #[derive(Debug, Args)]
 pub(crate) struct Next {
-    /// Wait until this node may restart. This also works without an upgrade
-    #[arg(long, value_name = "NAME")]
-    node: Option<String>,
+    #[command(flatten)]
+    query: api::UpgradeStepQuery,
     /// Exit with code 8 if no node may restart within this time
     #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = duration::parse)]
     timeout: Duration,
-    /// Accept an outage of partitions with fewer than three voters and of services with one instance
-    #[arg(long, requires = "node")]
-    allow_downtime: bool,
-    /// Accept that restarts erase volatile hubs with fewer than three replicas
-    #[arg(long, requires = "node")]
-    erase_volatile: bool,
     /// Ask on the peer port with the bootstrap secret of this configuration file, which needs no token. After a pass,
     /// other such callers wait until the node has stopped, or for three minutes
     #[arg(long, requires = "node", value_name = "FILE")]
@@ -47,11 +41,7 @@ const FIELDS: &[Column<UpgradeStep>] = &[
 
 impl Next {
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let query = api::UpgradeStepQuery {
-            node: self.node,
-            allow_downtime: self.allow_downtime.then_some(true),
-            erase_volatile: self.erase_volatile.then_some(true),
-        };
+        let query = self.query;
         let started = Instant::now();
         let waiting = |step: &UpgradeStep| {
             (step.action == UpgradeStepKind::Wait && started.elapsed() < self.timeout)

@@ -3,7 +3,7 @@
 use api::{RollingUpgrade, UpgradeNode, UpgradeState};
 use runtime::observe::codes;
 
-use crate::args::{Form, Global};
+use crate::args::Global;
 use crate::client::Client;
 use crate::commands::backup::progress::follow_job;
 use crate::failed::{Exit, Failed};
@@ -47,7 +47,7 @@ pub(in crate::commands) fn unjudged(upgrade: &RollingUpgrade) -> Option<String> 
 
 pub(super) fn show(upgrade: &Document<RollingUpgrade>, global: &Global) -> Result<Exit, Failed> {
     output::show(upgrade, COLUMNS, global)?;
-    if matches!(global.output, Form::Table | Form::Wide) {
+    if global.is_table() {
         output::print("\n")?;
         output::show_list(upgrade, "nodes", &upgrade.nodes, NODES, global)?;
     }
@@ -61,7 +61,6 @@ pub(super) fn hint(upgrade: &RollingUpgrade, global: &Global) {
         upgrade.id
     );
     global.hint(match upgrade.state {
-        UpgradeState::Planned => "dry run: nothing was changed",
         UpgradeState::Upgrading | UpgradeState::RollingBack if upgrade.external => {
             "get the nodes to restart with: outlast upgrade next"
         }
@@ -72,7 +71,8 @@ pub(super) fn hint(upgrade: &RollingUpgrade, global: &Global) {
             "continue with `outlast upgrade resume`, or go back with `outlast upgrade rollback`"
         }
         UpgradeState::AwaitingFinalize => finalize.as_str(),
-        UpgradeState::Completed
+        UpgradeState::Planned
+        | UpgradeState::Completed
         | UpgradeState::RolledBack
         | UpgradeState::Aborted
         | UpgradeState::Unknown => return,
@@ -91,7 +91,6 @@ fn activity(upgrade: &RollingUpgrade) -> Option<String> {
 
 /// Fails unless the upgrade ends in the direction that it has now.
 pub(super) async fn follow(
-    client: &Client,
     started: &Document<RollingUpgrade>,
     no_wait: bool,
     global: &Global,
@@ -102,7 +101,7 @@ pub(super) async fn follow(
     if no_wait || started.external || activity(started).is_none() {
         return show(started, global);
     }
-    let ended = wait(client, started.id, global).await?;
+    let ended = wait(&Client::of(global), started.id, global).await?;
     show(&ended, global)?;
     if (started.state, ended.state) == (UpgradeState::RollingBack, UpgradeState::RolledBack) {
         return Ok(Exit::Done);

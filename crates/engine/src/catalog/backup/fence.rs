@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::{LinkRow, Origin, Record, Token};
 use crate::catalog::{State, rows};
-use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
+use crate::time::StoredTimestamp;
 
 /// A record that a store lacks: one of the hub's register, or else one of its link. They are written in order of id.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -29,7 +29,7 @@ pub struct PendingFence {
     pub is_promotion: bool,
     /// When that cluster acted.
     #[prost(message, required, tag = "6")]
-    pub since: Moment,
+    pub since: StoredTimestamp,
     /// Set for a record of the register, from cluster version 7 on. `record` is then empty.
     #[prost(message, optional, boxed, tag = "7")]
     pub register: Option<Box<PendingRecord>>,

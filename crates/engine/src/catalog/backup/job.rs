@@ -3,9 +3,9 @@
 use super::{PendingFence, SetBackup};
 use crate::catalog::{AdminOp, AuditText, CreateHub};
 use crate::id::Lineage;
-use crate::partition::command::Moment;
 use crate::partition::maintenance::AdoptLineage;
 use crate::rows::Row;
+use crate::time::StoredTimestamp;
 
 /// The stages of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -32,7 +32,7 @@ pub struct CutPoint {
     pub index: u64,
 }
 
-/// The backup from which a hub was restored.
+/// The backup from which a hub was restored. A hub that was imported or resized has only a lineage.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Origin {
@@ -64,6 +64,9 @@ pub struct Origin {
     /// The source's pending fences, which become this catalog's when the hub is created. From cluster version 6 on.
     #[prost(message, repeated, tag = "9")]
     pub fences: Vec<PendingFence>,
+    /// The name that an incoming hub gets when it is complete; otherwise empty. From cluster version 7 on.
+    #[prost(string, tag = "10")]
+    pub incoming_as: String,
 }
 
 /// The owner of a hub when its restore was planned.
@@ -95,7 +98,7 @@ pub struct Activity {
     pub indexes: Vec<u64>,
     /// The time of the newest head.
     #[prost(message, required, tag = "2")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
 }
 
 impl Origin {
@@ -145,7 +148,7 @@ pub struct RestoreJob {
     pub origin: Origin,
     /// The time of the cut.
     #[prost(message, required, tag = "4")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// The restore point as requested, a time or `latest`. An approval is bound to it.
     #[prost(string, tag = "5")]
     pub requested: String,
@@ -175,10 +178,10 @@ pub struct RestoreJob {
     pub by: String,
     /// Catalog time when it started.
     #[prost(message, required, tag = "14")]
-    pub began: Moment,
+    pub began: StoredTimestamp,
     /// Catalog time of the last update.
     #[prost(message, required, tag = "15")]
-    pub updated: Moment,
+    pub updated: StoredTimestamp,
     /// State digest of each restored partition.
     #[prost(fixed64, repeated, tag = "16")]
     pub digests: Vec<u64>,

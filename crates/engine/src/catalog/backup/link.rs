@@ -11,19 +11,8 @@ use super::{
 use crate::catalog::rows::{self, HubRow};
 use crate::catalog::{AdminOp, AuditText, CreateHub, Effect, Placed, Refusal, Reply, State, is_hub_name};
 use crate::id::HubId;
-use crate::partition::maintenance::AdoptLineage;
+use crate::partition::maintenance::{AdoptLineage, LinkConfig};
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
-
-/// What a node needs to check a hub's ownership without the catalog.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct LinkConfig {
-    /// This cluster's backup id, by which ownership records name it.
-    #[prost(string, tag = "1")]
-    pub cluster: String,
-    /// How long one read of the ownership record lets a node serve; 0 for no limit.
-    #[prost(uint64, tag = "2")]
-    pub lease_ms: u64,
-}
 
 /// A link, keyed by its hub's name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -1,33 +1,38 @@
 //! Where each hub is backed up, and the restores in progress. Needs cluster version 5.
 
+mod erasure;
 mod fence;
 mod job;
 mod link;
 mod record;
 mod register;
 mod restore;
+mod transfer;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
+pub use erasure::{BackedUp, ChangeErasure, ERASURES_MAX, Erasure, ErasureStage, ErasureStep};
 pub use fence::{PendingFence, PendingRecord};
 pub use job::{
     Activity, CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Takeover, Transferred,
     UpdateRestore,
 };
 pub use link::{
-    ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, OfflineFailover, OfflineStep,
-    Promotion, Relocation,
+    ChangeLink, JoinLink, LinkRow, LinkStep, ObservedRecord, OfflineFailover, OfflineStep, Promotion,
+    Relocation,
 };
 pub use record::{Cause, Record, Token, incarnation};
 use register::Predecessors;
 pub use register::{BranchArchive, RegisterHead, RegisterRow, SupersededName, TakeOver};
+pub use transfer::{BeginTransfer, ChangeTransfer, Copied, SwitchHub, Transfer, TransferStage, TransferStep};
 
 use super::recovery::RecoveryJob;
 use super::replicas::find_hub;
 use super::rows::{self, CatalogRow, HubRow, meta_key};
 use super::{AdminOp, AuditText, Command, POLICY_SINCE, Refusal, Reply, State};
 use crate::id::HubId;
+use crate::partition::maintenance::BackupConfig;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// The cluster version that backup, restore and freeze need.
@@ -47,36 +52,6 @@ const FORMER_LOCATIONS_MAX: usize = 8;
 pub const KEEP_DAYS: u32 = 7;
 /// Longest retention period.
 pub const KEEP_DAYS_MAX: u32 = 3_650;
-
-/// Where a hub is backed up. Credentials are node settings and never part of it.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct BackupConfig {
-    /// Rises with every change, so that a partition can ignore a late one. 0: never configured, except a drill's scratch hub.
-    #[prost(uint64, tag = "1")]
-    pub generation: u64,
-    /// The object store; empty if backup is disabled.
-    #[prost(string, tag = "2")]
-    pub url: String,
-    /// Random id of the hub's archive in that store.
-    #[prost(string, tag = "3")]
-    pub archive: String,
-    /// How far back restore points are kept.
-    #[prost(uint32, tag = "4")]
-    pub keep_days: u32,
-    /// Set while the hub has a standby in another cluster.
-    #[prost(message, optional, boxed, tag = "175")]
-    pub link: Option<Box<LinkConfig>>,
-    /// The archive whose fork has started this one. Since cluster version 6.
-    #[prost(string, tag = "5")]
-    pub parent: String,
-}
-
-impl BackupConfig {
-    /// Whether it names a store.
-    pub fn is_enabled(&self) -> bool {
-        !self.url.is_empty()
-    }
-}
 
 /// Enables, changes or disables backup.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -122,6 +97,12 @@ pub struct Backups {
     /// By hub name.
     #[prost(message, repeated, tag = "6")]
     pub registers: Vec<RegisterRow>,
+    /// Running imports and resizes, and the receipts of recent ones, oldest first.
+    #[prost(message, repeated, tag = "7")]
+    pub transfers: Vec<Transfer>,
+    /// Unfinished erasures and the receipts of recent ones, oldest first.
+    #[prost(message, repeated, tag = "8")]
+    pub erasures: Vec<Erasure>,
 }
 
 /// Reads the cluster default and the restores.
@@ -137,7 +118,14 @@ pub fn backups(rows: &WorkingSet) -> Result<Backups, Needs> {
         links: link::links(&tx)?,
         fences: fence::pending(&tx)?,
         registers: register::registers(&tx)?,
+        transfers: transfer::jobs(&tx)?,
+        erasures: erasure::jobs(&tx)?,
     })
+}
+
+/// The version of a hub's limits if they make an activity wait for the backup, or else 0.
+fn awaited_limits(row: &HubRow) -> u64 {
+    row.limits.as_ref().filter(|it| it.after_backup().next().is_some()).map_or(0, |it| it.version)
 }
 
 impl State<'_> {
@@ -154,6 +142,12 @@ impl State<'_> {
         }
         if row.volatile && !command.url.is_empty() {
             return Ok(Reply::Refused(Refusal::Invalid));
+        }
+        if command.url.is_empty()
+            && row.backup.as_ref().is_some_and(BackupConfig::is_enabled)
+            && awaited_limits(&row) > 0
+        {
+            return Ok(Reply::Refused(Refusal::BackupRequired));
         }
         if let Some(reply) = self.request_relocation(&row, command)? {
             return Ok(reply);
@@ -214,7 +208,9 @@ impl State<'_> {
         } else {
             super::drills::is_scratch_name(&row.name)
         };
-        self.meta.backup_default.clone().filter(|_| row.backup.is_none() && !row.volatile && !is_scratch)
+        let is_incoming = row.origin.as_ref().is_some_and(|it| !it.incoming_as.is_empty());
+        let takes_it = row.backup.is_none() && !row.volatile && !is_scratch && !is_incoming;
+        self.meta.backup_default.clone().filter(|_| takes_it)
     }
 
     /// Changes the backup of a hub that keeps its lineage.
@@ -266,6 +262,7 @@ impl State<'_> {
             keep_days: command.keep_days,
             link,
             parent,
+            limits_version: awaited_limits(row),
         });
         self.remember_location(row, before.as_ref());
     }
@@ -281,7 +278,7 @@ impl State<'_> {
         former.drain(..former.len().saturating_sub(FORMER_LOCATIONS_MAX));
     }
 
-    fn next_backup_generation(&mut self) -> u64 {
+    pub(super) fn next_backup_generation(&mut self) -> u64 {
         let settings = self.meta.cluster_settings.get_or_insert_default();
         settings.backup_generation += 1;
         settings.backup_generation

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use super::CutPoint;
 use crate::catalog::HubView;
 use crate::catalog::recovery::{PartitionRecovery, RecoveryJob};
-use crate::partition::command::Moment;
 use crate::recovery::Position;
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// Identifies a hub among all that have had its name, in any cluster: the hash of its random token key.
 pub fn incarnation(hub: &HubView) -> String {
@@ -42,6 +41,8 @@ pub enum Cause {
     Expired = 10,
     /// A copy of the cluster wrote to the previous archive, and has given way. Only cluster version 6 writes it.
     Forked = 11,
+    /// The hub continues with other partitions. From cluster version 7 on.
+    Resized = 12,
 }
 
 impl Cause {
@@ -60,6 +61,7 @@ impl Cause {
             Self::Abandoned => "abandoned",
             Self::Expired => "expired",
             Self::Forked => "forked",
+            Self::Resized => "resized",
         }
     }
 
@@ -119,7 +121,7 @@ pub struct Record {
     pub cause: i32,
     /// The catalog time of the operation.
     #[prost(message, required, tag = "3")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// The archive that starts or ends.
     #[prost(string, tag = "4")]
     pub archive: String,
@@ -146,7 +148,7 @@ pub struct Record {
     pub cut: Vec<CutPoint>,
     /// After a restore: the time of that point.
     #[prost(message, optional, tag = "12")]
-    pub cut_at: Option<Moment>,
+    pub cut_at: Option<StoredTimestamp>,
     /// After a recovery: the last committed index that each recovered partition kept.
     #[prost(btree_map = "uint32, uint64", tag = "13")]
     pub recovered: BTreeMap<u32, u64>,

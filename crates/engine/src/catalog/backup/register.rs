@@ -10,8 +10,8 @@ use crate::catalog::replicas::find_hub;
 use crate::catalog::rows::{self, HubRow};
 use crate::catalog::{HubView, Refusal, Reply, State, recovery};
 use crate::id::HubId;
-use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
+use crate::time::StoredTimestamp;
 
 /// The newest owner's record of a register, as far as someone knows it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -61,7 +61,7 @@ pub struct RegisterRow {
     pub superseded: String,
     /// When the previous owner must have read the record of that takeover.
     #[prost(message, optional, tag = "6")]
-    pub thaw_after: Option<Moment>,
+    pub thaw_after: Option<StoredTimestamp>,
 }
 
 impl Row for RegisterRow {}
@@ -200,7 +200,7 @@ impl State<'_> {
         &self,
         row: &HubRow,
         cause: Cause,
-        cut_at: Option<Moment>,
+        cut_at: Option<StoredTimestamp>,
     ) -> Loaded<Record> {
         let Origin { archive: parent, cut, .. } = row.origin.clone().unwrap_or_default();
         Ok(Record { parent, cut, cut_at, ..self.new_record(row, cause)? })
@@ -312,7 +312,7 @@ impl State<'_> {
         &mut self,
         row: &HubRow,
         replaced: Option<&HubRow>,
-        at: Moment,
+        at: StoredTimestamp,
     ) -> Loaded<()> {
         let origin = row.origin.clone().unwrap_or_default();
         if !self.keeps_register(row) || origin.rehearsal {

@@ -13,7 +13,7 @@ mod verdict;
 use crate::id::{HubId, NodeId, PartitionId};
 
 pub use observed::observed;
-pub use reports::{About, Report, SOURCE_OWN, TTL_MAX, reports};
+pub use reports::{Report, ReportKey, SOURCE_OWN, TTL_MAX, reports};
 pub use verdict::{Finding, Policy, Verdict, judge};
 
 /// A health state, ordered from best to worst. Numbers are never reused.

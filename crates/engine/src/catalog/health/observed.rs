@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Health, Kind, Subject};
 use crate::catalog::placement::{Cluster, Requirements, loads, warnings};
-use crate::catalog::{HubView, NodeView, PlacementView};
+use crate::catalog::{HubView, NodeView, PlacementView, hubs_by_id};
 use crate::id::{HubId, NodeId, PartitionId};
 
 /// The findings for each subject. The placements in `cluster` list voters only. `led` holds the groups with a leader.
@@ -30,8 +30,9 @@ pub fn observed(
             of_node(cluster, node, loads.get(&node.id).copied().unwrap_or(0)),
         );
     }
+    let hubs = hubs_by_id(cluster.hubs);
     for placement in cluster.placements {
-        let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub);
+        let hub = hubs.get(&placement.hub).copied();
         if hub.is_some_and(|hub| hub.deleted.is_some()) {
             continue;
         }

@@ -10,9 +10,8 @@ use super::{Health, Kind, Subject};
 use crate::catalog::replicas::find_hub;
 use crate::catalog::{Refusal, Reply, State, is_node_name, rows};
 use crate::mutants;
-use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// The source name of the cluster's own reports, which the API reserves.
 pub const SOURCE_OWN: &str = "outlast";
@@ -25,7 +24,7 @@ const DESCRIPTION_BYTES_MAX: usize = 1_024;
 
 /// Identifies a report.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct About {
+pub struct ReportKey {
     /// The subject of the report.
     #[prost(message, required, tag = "1")]
     pub subject: Subject,
@@ -42,7 +41,7 @@ pub struct About {
 pub struct Report {
     /// The report's key.
     #[prost(message, required, tag = "1")]
-    pub about: About,
+    pub key: ReportKey,
     /// The reported state.
     #[prost(enumeration = "Health", tag = "2")]
     pub health: i32,
@@ -60,7 +59,7 @@ pub struct Report {
     pub sequence: u64,
     /// When the catalog stored it. Ignored in a command.
     #[prost(message, required, tag = "7")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
 }
 
 impl Row for Report {}
@@ -86,8 +85,8 @@ impl Report {
     }
 
     fn is_allowed(&self) -> bool {
-        is_node_name(&self.about.source)
-            && is_node_name(&self.about.property)
+        is_node_name(&self.key.source)
+            && is_node_name(&self.key.property)
             && Health::try_from(self.health).is_ok()
             && (1..=TTL_MAX.as_secs()).contains(&self.ttl_seconds)
             && self.description.len() <= DESCRIPTION_BYTES_MAX
@@ -95,8 +94,8 @@ impl Report {
     }
 }
 
-impl About {
-    fn key(&self) -> Key {
+impl ReportKey {
+    fn to_key(&self) -> Key {
         let Subject { hub, partition, node } = self.subject;
         let subject =
             KeyBuilder::table(rows::REPORT).small(hub).small(partition.unwrap_or(u32::MAX)).number(node);
@@ -109,15 +108,15 @@ impl State<'_> {
         if !report.is_allowed() {
             return Ok(Reply::Refused(Refusal::ReportInvalid));
         }
-        if !self.has(report.about.subject)? {
+        if !self.has(report.key.subject)? {
             return Ok(Reply::Refused(Refusal::NotFound));
         }
-        let key = report.about.key();
+        let key = report.key.to_key();
         let refusal = match self.tx.get::<Report>(&key)?.filter(|last| !last.is_forgotten(self.at)) {
             Some(_) if mutants::active(mutants::OVERTAKEN_REPORT_COUNTS) => None,
             Some(last) => (report.sequence < last.sequence).then_some(Refusal::ReportOutdated),
             None => {
-                let is_full = self.clear_reports()? >= REPORTS_MAX && report.about.source != SOURCE_OWN;
+                let is_full = self.clear_reports()? >= REPORTS_MAX && report.key.source != SOURCE_OWN;
                 is_full.then_some(Refusal::ReportsFull)
             }
         };
@@ -128,11 +127,11 @@ impl State<'_> {
         Ok(Reply::Noted)
     }
 
-    pub(in crate::catalog) fn withdraw_report(&mut self, about: &About) -> Loaded<Reply> {
-        if self.tx.bytes(&about.key())?.is_none() {
+    pub(in crate::catalog) fn withdraw_report(&mut self, key: &ReportKey) -> Loaded<Reply> {
+        if self.tx.bytes(&key.to_key())?.is_none() {
             return Ok(Reply::Refused(Refusal::NotFound));
         }
-        self.tx.remove(about.key())?;
+        self.tx.remove(key.to_key())?;
         Ok(Reply::Noted)
     }
 
@@ -140,12 +139,12 @@ impl State<'_> {
     fn clear_reports(&mut self) -> Loaded<usize> {
         let (mut left, mut there) = (0, BTreeSet::new());
         for report in all(&self.tx)? {
-            let subject = report.about.subject;
+            let subject = report.key.subject;
             if !report.is_forgotten(self.at) && (there.contains(&subject) || self.has(subject)?) {
                 there.insert(subject);
                 left += 1;
             } else {
-                self.tx.remove(report.about.key())?;
+                self.tx.remove(report.key.to_key())?;
             }
         }
         Ok(left)

@@ -11,8 +11,8 @@ const PARTITIONS: [Kind; 2] =
 
 /// A report that expires at second 60.
 fn report(of: Kind, health: Health) -> Report {
-    let about = About { subject: of.into(), source: "dog".to_owned(), property: "disk".to_owned() };
-    Report { about, health: health.into(), ttl_seconds: 60, ..Report::default() }
+    let key = ReportKey { subject: of.into(), source: "dog".to_owned(), property: "disk".to_owned() };
+    Report { key, health: health.into(), ttl_seconds: 60, ..Report::default() }
 }
 
 fn cluster(reports: &[Report], policy: Policy, second: i64) -> Health {

@@ -53,7 +53,7 @@ impl Finding {
             true => format!("report not renewed within {} s", report.ttl_seconds),
             false => report.description,
         };
-        let (source, property) = (report.about.source, report.about.property);
+        let (source, property) = (report.key.source, report.key.property);
         Self { source, property, health, description, expires: Some(expires) }
     }
 }
@@ -76,9 +76,8 @@ pub fn judge(
     now: Timestamp,
 ) -> BTreeMap<Subject, Verdict> {
     for report in reports.into_iter().filter(|report| !report.is_forgotten(now)) {
-        let Some(findings) = found.get_mut(&report.about.subject) else { continue };
-        if !findings.iter().any(|it| it.source == report.about.source && it.property == report.about.property)
-        {
+        let Some(findings) = found.get_mut(&report.key.subject) else { continue };
+        if !findings.iter().any(|it| it.source == report.key.source && it.property == report.key.property) {
             findings.push(Finding::of(report, now));
         }
     }

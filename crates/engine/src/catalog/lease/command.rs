@@ -2,6 +2,7 @@
 
 use crate::catalog::lease::record::LeasePolicy;
 use crate::id::LogId;
+use crate::partition::view::OpenWork;
 
 /// Starts a lease move.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -16,7 +17,7 @@ pub struct MoveLease {
     #[prost(string, tag = "3")]
     pub to: String,
     /// Determines whether the move is allowed, and which moves it may supersede.
-    #[prost(enumeration = "super::LeaseCause", tag = "4")]
+    #[prost(enumeration = "crate::partition::feed::command::LeaseCause", tag = "4")]
     pub cause: i32,
     /// The requester's name.
     #[prost(string, tag = "5")]
@@ -79,17 +80,6 @@ impl From<LogId> for LogPosition {
     fn from(id: LogId) -> Self {
         Self { term: id.term, index: id.index }
     }
-}
-
-/// A hub's work in progress. After a failure, these activities may run again and these timers are rearmed.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct OpenWork {
-    /// Activities without a result.
-    #[prost(uint64, tag = "1")]
-    pub activities: u64,
-    /// Timers that have not fired.
-    #[prost(uint64, tag = "2")]
-    pub timers: u64,
 }
 
 /// Records that the owner site is down and keeps the lease, or has recovered.

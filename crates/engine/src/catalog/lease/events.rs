@@ -14,10 +14,10 @@
 //! holds the cursor (`partition::feed`). If a move begins and aborts while that partition has no
 //! leader, only its end is published.
 
-use super::record::{Lease, LeaseCause, LeaseChange, LeaseMove, Party};
-use crate::partition::command::Moment;
+use super::record::{Lease, LeaseChange, LeaseMove, LeaseOwner};
 use crate::partition::feed::Lifecycle;
-use crate::partition::feed::command::{LeaseCursor, LeaseEvent, LeaseState};
+use crate::partition::feed::command::{LeaseCause, LeaseCursor, LeaseEvent, LeaseState};
+use crate::time::StoredTimestamp;
 
 /// Returns the lease's current cursor and the events since the given one, oldest first, or `None`
 /// if it has not advanced. Without a cursor, returns only the starting point.
@@ -37,8 +37,10 @@ pub fn lease_events_since(
         return None;
     }
     let mut events = Vec::new();
-    // Receipts newer than the record are left for the next call.
-    for change in changes.iter().filter(|change| change.epoch <= lease.epoch) {
+    // Receipts newer than the record are left for the next call. A replaced hub has announced its own.
+    let leads_to = |epoch: u64| changes.iter().find(|it| it.epoch == epoch && it.epoch_before < epoch);
+    let first = std::iter::successors(Some(lease.epoch), |epoch| Some(leads_to(*epoch)?.epoch_before)).last();
+    for change in changes.iter().filter(|change| first < Some(change.epoch) && change.epoch <= lease.epoch) {
         if (change.epoch, false) > after.of_move() && change.before() != change.after() {
             events.extend(move_events(
                 begun(change.cause()),
@@ -58,7 +60,7 @@ pub fn lease_events_since(
         ));
     }
     let Lease { epoch, cause, by, .. } = lease;
-    let (from, to) = (lease.party(), lease.party());
+    let (from, to) = (lease.lease_owner(), lease.lease_owner());
     let stays = MoveEventFields { epoch: *epoch, from, to, cause: *cause, by, operation: "" };
     match (after.stands(), state) {
         (_, LeaseState::Unowned) => {
@@ -76,8 +78,8 @@ pub fn lease_events_since(
 /// What a move's events have in common.
 struct MoveEventFields<'a> {
     epoch: u64,
-    from: Party<'a>,
-    to: Party<'a>,
+    from: LeaseOwner<'a>,
+    to: LeaseOwner<'a>,
     cause: i32,
     by: &'a str,
     operation: &'a str,
@@ -93,13 +95,20 @@ impl<'a> From<&'a LeaseChange> for MoveEventFields<'a> {
 impl<'a> From<(&'a Lease, &'a LeaseMove)> for MoveEventFields<'a> {
     fn from((lease, moving): (&'a Lease, &'a LeaseMove)) -> Self {
         let LeaseMove { epoch, cause, by, operation, .. } = moving;
-        Self { epoch: *epoch, from: lease.party(), to: moving.party(), cause: *cause, by, operation }
+        Self {
+            epoch: *epoch,
+            from: lease.lease_owner(),
+            to: moving.lease_owner(),
+            cause: *cause,
+            by,
+            operation,
+        }
     }
 }
 
 fn move_events(
     kinds: &[Lifecycle],
-    at: Option<Moment>,
+    at: Option<StoredTimestamp>,
     of: &MoveEventFields<'_>,
 ) -> impl Iterator<Item = LeaseEvent> {
     kinds.iter().map(move |what| LeaseEvent {

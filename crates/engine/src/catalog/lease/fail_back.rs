@@ -7,8 +7,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::record::{Lease, LeaseCause, LeaseChange, LeasePolicy, Ownership};
+use super::record::{Lease, LeaseChange, LeasePolicy, Ownership};
 use super::workers::MoveReason;
+use crate::partition::feed::command::LeaseCause;
 use crate::time::Timestamp;
 
 /// The period over which failbacks are counted.

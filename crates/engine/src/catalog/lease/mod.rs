@@ -35,19 +35,21 @@ use crate::partition::maintenance::AdoptLineage;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-pub use command::{GrantLease, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, SetLeasePolicy};
+pub use command::{GrantLease, LogPosition, MoveLease, NoteOwner, NoteReturn, SetLeasePolicy};
 pub use events::lease_events_since;
 pub use fail_back::{FailBack, Gate, ReturnFacts, Window, may_return, returns_of_lease};
 pub(super) use moves::is_app;
 pub use record::{
-    ActivityPlace, Lease, LeaseCause, LeaseChange, LeaseMove, LeasePolicy, LeaseReturn, OtherApps, Ownership,
-    Party, PlaceRule, WorkerGrant,
+    ActivityPlace, Lease, LeaseChange, LeaseMove, LeaseOwner, LeasePolicy, LeaseReturn, OtherApps, Ownership,
+    PlaceRule, WorkerGrant,
 };
 pub use unknown_writes::{RecordUnknownWrites, UNKNOWN_WRITES_MAX, UnknownWrite};
 pub use workers::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 
 /// The number of most recent receipts kept per hub.
 pub const LEASE_CHANGES_MAX: usize = 100;
+/// First cluster version in which a restored hub keeps the receipts of the hub that it replaces.
+const KEEPS_HISTORY_SINCE: u32 = 7;
 /// A failback proposal expires after a day, and is then proposed again.
 const RETURN_SECONDS: u64 = 24 * 60 * 60;
 
@@ -69,10 +71,33 @@ impl State<'_> {
         replaced: Option<&HubRow>,
     ) -> Loaded<()> {
         let before = replaced.map(|row| lease_of(&self.tx, row)).transpose()?;
+        if let Some(replaced) = replaced.filter(|_| self.has_cluster_version(KEEPS_HISTORY_SINCE)) {
+            self.copy_receipts(HubId(replaced.number), hub)?;
+        }
         let epoch = before.map_or(0, |lease| lease.given().0 + 1).max(adopted.lease);
         let (owner, app) = (adopted.owner.clone(), adopted.app.clone());
         let policy = command.policy.clone().unwrap_or_default();
         self.store_lease(Lease { epoch, owner, app, policy, ..implied(hub, self.at) }).map(drop)
+    }
+
+    /// Gives a resized hub the lease of the one that it replaces, with an epoch above both. Changes nothing on a refusal.
+    pub(super) fn inherit_lease(&mut self, new: &HubRow, old: &HubRow) -> Loaded<Option<Refusal>> {
+        let (own, lease) = (lease_of(&self.tx, new)?, lease_of(&self.tx, old)?);
+        if lease.moving.is_some() {
+            return Ok(Some(Refusal::LeaseMoving));
+        }
+        self.forget_lease(HubId(new.number))?;
+        self.copy_receipts(HubId(old.number), HubId(new.number))?;
+        let (epoch, version) = (lease.epoch.max(own.given().0) + 1, lease.version.max(own.version));
+        self.store_lease(Lease { hub: new.number, epoch, version, ..lease }).map(|_| None)
+    }
+
+    fn copy_receipts(&mut self, from: HubId, to: HubId) -> Loaded<()> {
+        for (_, bytes) in self.tx.range(&Range::all(lease_changes(from), LEASE_CHANGES_MAX))? {
+            let receipt: LeaseChange = decode(&bytes);
+            self.tx.put(lease_change_key(to, receipt.epoch), &receipt)?;
+        }
+        Ok(())
     }
 
     pub(super) fn move_lease(&mut self, command: &MoveLease) -> Loaded<Reply> {
@@ -109,12 +134,12 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::NotFound));
         };
         let mut lease = lease_of(&self.tx, &row)?;
-        let requested = (command.epoch, Party { site: &command.to, app: &command.app });
-        if (lease.epoch, lease.party()) == requested {
+        let requested = (command.epoch, LeaseOwner { site: &command.to, app: &command.app });
+        if (lease.epoch, lease.lease_owner()) == requested {
             return Ok(Reply::Lease(lease));
         }
         let is_same_move = |moving: &LeaseMove| {
-            (moving.epoch, moving.party()) == requested
+            (moving.epoch, moving.lease_owner()) == requested
                 || mutants::active(mutants::LEASE_GRANTED_BY_AN_OLDER_MOVE)
         };
         let Some(moved) = lease.moving.take().filter(is_same_move) else {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::command::MoveLease;
-use super::record::{Lease, LeaseCause, LeaseMove, Party};
+use super::record::{Lease, LeaseMove, LeaseOwner};
 use crate::catalog::{Refusal, nodes};
+use crate::partition::feed::command::LeaseCause;
 use crate::time::Timestamp;
 
 /// Size limit of the requester's name.
@@ -42,7 +43,7 @@ pub(super) fn next_move(
 /// The app named by the command, or else the current one.
 pub(super) fn app(lease: &Lease, command: &MoveLease) -> String {
     let same = match command.cause() {
-        LeaseCause::GivenUp | LeaseCause::Expired => lease.party().app,
+        LeaseCause::GivenUp | LeaseCause::Expired => lease.lease_owner().app,
         LeaseCause::Created
         | LeaseCause::HandOver
         | LeaseCause::TakeOver
@@ -61,7 +62,7 @@ pub(super) fn cannot_move(
     at: Timestamp,
 ) -> Option<Refusal> {
     use LeaseCause::{Created, Expired, FailBack, Failover, GivenUp, HandOver, Release, Renewed, TakeOver};
-    let to_owner = Party { site: &command.to, app } == lease.party();
+    let to_owner = LeaseOwner { site: &command.to, app } == lease.lease_owner();
     let is_over = |moving: &LeaseMove| moving.expires.is_some_and(|expires| Timestamp::from(expires) <= at);
     let (is_allowed, refusal) = match (&lease.moving, LeaseCause::try_from(command.cause).unwrap_or(Created))
     {

@@ -6,16 +6,17 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::command::{LogPosition, OpenWork};
+use super::command::LogPosition;
 use super::fail_back::FailBack;
 use super::unknown_writes::UnknownWrite;
-use crate::partition::command::Moment;
+use crate::partition::feed::command::LeaseCause;
+use crate::partition::view::OpenWork;
 use crate::rows::Row;
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// A site and an app, which together select workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Party<'a> {
+pub struct LeaseOwner<'a> {
     /// The site.
     pub site: &'a str,
     /// Empty for any app.
@@ -23,7 +24,7 @@ pub struct Party<'a> {
 }
 
 /// Formats as `west/shop`, omitting unnamed parts.
-impl fmt::Display for Party<'_> {
+impl fmt::Display for LeaseOwner<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.site, self.app) {
             ("", "") => f.write_str("the site without a name"),
@@ -47,7 +48,7 @@ pub struct Lease {
     pub owner: String,
     /// When it was granted.
     #[prost(message, required, tag = "4")]
-    pub since: Moment,
+    pub since: StoredTimestamp,
     /// Why it was granted.
     #[prost(enumeration = "LeaseCause", tag = "5")]
     pub cause: i32,
@@ -65,7 +66,7 @@ pub struct Lease {
     pub version: u64,
     /// Since when the owner's site has been unreachable with no eligible replacement.
     #[prost(message, optional, tag = "10")]
-    pub unowned_since: Option<Moment>,
+    pub unowned_since: Option<StoredTimestamp>,
     /// The owner app. If empty, workers of any app receive work.
     #[prost(string, tag = "11")]
     pub app: String,
@@ -84,14 +85,14 @@ impl Row for Lease {}
 
 impl Lease {
     /// The hub's owner.
-    pub fn party(&self) -> Party<'_> {
-        Party { site: &self.owner, app: &self.app }
+    pub fn lease_owner(&self) -> LeaseOwner<'_> {
+        LeaseOwner { site: &self.owner, app: &self.app }
     }
 
-    /// The last issued epoch and its holder. No epoch is issued to two parties.
-    pub fn given(&self) -> (u64, Party<'_>) {
-        let here = (self.epoch, self.party());
-        self.moving.as_ref().map_or(here, |moving| (moving.epoch, moving.party()))
+    /// The last issued epoch and its holder. No epoch is issued to two owners.
+    pub fn given(&self) -> (u64, LeaseOwner<'_>) {
+        let here = (self.epoch, self.lease_owner());
+        self.moving.as_ref().map_or(here, |moving| (moving.epoch, moving.lease_owner()))
     }
 
     /// Whether the policy lets these non-owner workers run some of the hub's activities.
@@ -114,7 +115,7 @@ impl Lease {
 
     /// Whether the lease is moving to a different owner.
     pub fn is_leaving(&self) -> bool {
-        self.given().1 != self.party()
+        self.given().1 != self.lease_owner()
     }
 }
 
@@ -123,10 +124,10 @@ impl Lease {
 pub struct LeaseReturn {
     /// When it was proposed.
     #[prost(message, required, tag = "1")]
-    pub since: Moment,
+    pub since: StoredTimestamp,
     /// When the proposal and any approval of it expire.
     #[prost(message, required, tag = "2")]
-    pub expires: Moment,
+    pub expires: StoredTimestamp,
     /// The approver; empty if not yet approved.
     #[prost(string, tag = "3")]
     pub approved_by: String,
@@ -159,10 +160,10 @@ pub struct LeaseMove {
     pub operation: String,
     /// When the lease started moving, including superseded moves.
     #[prost(message, required, tag = "6")]
-    pub began: Moment,
+    pub began: StoredTimestamp,
     /// When the move may be aborted for taking too long; never, if absent.
     #[prost(message, optional, tag = "7")]
-    pub expires: Option<Moment>,
+    pub expires: Option<StoredTimestamp>,
     /// The app; see [`Lease::app`].
     #[prost(string, tag = "8")]
     pub app: String,
@@ -173,8 +174,8 @@ pub struct LeaseMove {
 
 impl LeaseMove {
     /// The move's target.
-    pub fn party(&self) -> Party<'_> {
-        Party { site: &self.to, app: &self.app }
+    pub fn lease_owner(&self) -> LeaseOwner<'_> {
+        LeaseOwner { site: &self.to, app: &self.app }
     }
 }
 
@@ -204,10 +205,10 @@ pub struct LeaseChange {
     pub operation: String,
     /// See [`LeaseMove::began`].
     #[prost(message, required, tag = "8")]
-    pub began: Moment,
+    pub began: StoredTimestamp,
     /// When every partition had the new epoch.
     #[prost(message, required, tag = "9")]
-    pub ended: Moment,
+    pub ended: StoredTimestamp,
     /// See `GrantLease::pause_ms`.
     #[prost(uint64, optional, tag = "10")]
     pub pause_ms: Option<u64>,
@@ -235,39 +236,14 @@ impl Row for LeaseChange {}
 
 impl LeaseChange {
     /// The previous owner.
-    pub fn before(&self) -> Party<'_> {
-        Party { site: &self.from, app: &self.from_app }
+    pub fn before(&self) -> LeaseOwner<'_> {
+        LeaseOwner { site: &self.from, app: &self.from_app }
     }
 
     /// The new owner.
-    pub fn after(&self) -> Party<'_> {
-        Party { site: &self.to, app: &self.to_app }
+    pub fn after(&self) -> LeaseOwner<'_> {
+        LeaseOwner { site: &self.to, app: &self.to_app }
     }
-}
-
-/// Why a lease moves, or moved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
-#[repr(i32)]
-pub enum LeaseCause {
-    /// The hub was created.
-    Created = 0,
-    /// A caller handed the lease to the site.
-    HandOver = 1,
-    /// A caller took the lease over for the site.
-    TakeOver = 2,
-    /// A caller released the lease from its owner.
-    Release = 3,
-    /// The owner site was down.
-    Failover = 4,
-    /// The preferred site recovered.
-    FailBack = 5,
-    /// A caller aborted the move, returning the lease to its owner.
-    GivenUp = 6,
-    /// The move timed out, returning the lease to its owner.
-    Expired = 7,
-    /// The owner keeps the lease, with an epoch that every partition accepts. Used if the hub predates leases, or
-    /// partitions have a higher epoch than a restored catalog.
-    Renewed = 8,
 }
 
 /// The operator-defined policy for a hub's lease.
@@ -281,7 +257,7 @@ pub struct LeasePolicy {
     pub ownership: i32,
     /// Automatic failover is paused until this time.
     #[prost(message, optional, tag = "3")]
-    pub failover_paused_until: Option<Moment>,
+    pub failover_paused_until: Option<StoredTimestamp>,
     /// Names of activities that run at every site; `*` for all. Written by earlier versions; superseded by
     /// `activities`.
     #[prost(string, repeated, tag = "4")]
@@ -407,6 +383,6 @@ pub enum OtherApps {
 pub enum Ownership {
     /// Only workers of the owner site and app.
     OneSite = 0,
-    /// Workers of every site and app, as if there were no lease.
+    /// Workers of the owner app at every site that is not drained.
     EverySite = 1,
 }

@@ -6,8 +6,8 @@
 use crate::catalog::rows::{lease_change_key, lease_changes};
 use crate::catalog::{LeaseChange, Refusal, Reply, State};
 use crate::id::{HubId, InstanceId};
-use crate::partition::command::Moment;
 use crate::rows::{Loaded, Range, decode};
+use crate::time::StoredTimestamp;
 
 /// Maximum unknown writes per receipt, and per report from a node.
 pub const UNKNOWN_WRITES_MAX: usize = 100;
@@ -25,7 +25,7 @@ pub struct UnknownWrite {
     pub instance: String,
     /// When the response was sent.
     #[prost(message, required, tag = "3")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// The node that responded.
     #[prost(uint64, tag = "4")]
     pub node: u64,

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::catalog::placement::domains::{self, LEVELS_MAX, Level, prefix};
-use crate::catalog::placement::refused::{Passed, barred};
-use crate::catalog::placement::{Absent, Loads, Requirements};
+use crate::catalog::placement::refused::{RejectedCandidate, barred};
+use crate::catalog::placement::{Loads, Requirements, UnresponsiveNodes};
 use crate::catalog::{NodeState, NodeView, PlacementPolicy};
 use crate::id::NodeId;
 use crate::mutants;
@@ -153,7 +153,7 @@ impl<'a> Field<'a> {
     }
 
     /// Excludes unresponsive and full nodes, except where they may keep a replica.
-    pub(super) fn without_silent(mut self, absent: &Absent) -> Self {
+    pub(super) fn without_silent(mut self, absent: &UnresponsiveNodes) -> Self {
         let others = self.candidates.iter().filter(|it| !it.is_kept);
         self.barred.extend(others.filter_map(|it| Some((it.node.id, absent.bars(it.node.id)?))));
         self.candidates.retain(|it| absent.may_host(it.node.id, it.is_kept));
@@ -178,7 +178,7 @@ impl<'a> Field<'a> {
     }
 
     /// The nodes that may not be chosen.
-    pub(super) fn passed(&self, nodes: &[NodeView], absent: &Absent) -> Vec<Passed> {
+    pub(super) fn rejected(&self, nodes: &[NodeView], absent: &UnresponsiveNodes) -> Vec<RejectedCandidate> {
         let others = nodes.iter().filter_map(|node| {
             let is = match node.state {
                 NodeState::Active if absent.is_silent(node.id) => "silent",
@@ -186,7 +186,7 @@ impl<'a> Field<'a> {
                 NodeState::Draining => "draining",
                 NodeState::Removed => "removed",
             };
-            Some(Passed { node: node.name.clone(), is })
+            Some(RejectedCandidate { node: node.name.clone(), is })
         });
         others.collect()
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::catalog::placement::domains::Level;
 use crate::catalog::placement::refused::{is_fatal, levels};
 use crate::catalog::placement::{Group, Loads, barred, loads};
-use crate::catalog::{HubView, NodeState, NodeView, PlacementView};
+use crate::catalog::{HubView, NodeState, NodeView, PlacementView, hubs_by_id};
 use crate::id::{HubId, NodeId, PartitionId};
 
 /// Maximum domain pairs listed by name. All pairs are counted.
@@ -92,7 +92,11 @@ pub fn assess_tolerance(
     let living: Vec<(&PlacementView, usize)> =
         placements.iter().filter(survives).map(|placement| (placement, lost(placement))).collect();
     let is_free = |node: &&NodeView| node.state == NodeState::Active && !down.contains(&node.id);
-    let spare = Spare { nodes: nodes.iter().filter(is_free).collect(), hubs, loads: loads(placements) };
+    let spare = Spare {
+        nodes: nodes.iter().filter(is_free).collect(),
+        hubs: hubs_by_id(hubs),
+        loads: loads(placements),
+    };
     let levels =
         levels(nodes).into_iter().map(|level| of_level(level, nodes, &living, down, &spare)).collect();
     FaultTolerance { groups, levels }
@@ -101,7 +105,7 @@ pub fn assess_tolerance(
 /// Where lost replicas could go.
 struct Spare<'a> {
     nodes: Vec<&'a NodeView>,
-    hubs: &'a [HubView],
+    hubs: BTreeMap<HubId, &'a HubView>,
     loads: Loads,
 }
 
@@ -114,7 +118,7 @@ impl Spare<'_> {
             self.nodes.iter().copied().filter(|node| level.domain(node) != lost).collect();
         groups.iter().all(|placement| {
             let now: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
-            let hub = self.hubs.iter().find(|hub| hub.id == placement.hub);
+            let hub = self.hubs.get(&placement.hub);
             let may_hold =
                 |node: &&NodeView| hub.is_none_or(|hub| barred(node, &hub.placement, &loads, &now).is_none());
             let (stay, mut others): (Vec<&NodeView>, Vec<&NodeView>) =

@@ -1,8 +1,8 @@
 //! Chooses each partition's preferred leader.
 //!
 //! In order of priority: the operator's pin, the hub's owner site, a node that is not slow, the
-//! preferred domain, the node with the fewest leaderships. The last rule moves a few partitions at
-//! a time and the others apply at once. Each balancing step reduces the imbalance, so balancing
+//! preferred domain, the partition's share of the sites, the node with the fewest leaderships. The
+//! last two rules wait for calm, and the last moves a few partitions at a time. Each balancing step reduces the imbalance, so balancing
 //! terminates. The current leader performs the transfer (the node). The catalog leader moves only
 //! off a slow node.
 
@@ -28,6 +28,8 @@ pub struct Leadership {
     pub at_owner: BTreeMap<HubId, BTreeSet<NodeId>>,
     /// The nodes in the domain where a hub prefers its leaders.
     pub preferred: BTreeMap<HubId, BTreeSet<NodeId>>,
+    /// For a hub that works at every site, the nodes of the site that should lead each partition.
+    pub spread: BTreeMap<Group, BTreeSet<NodeId>>,
     /// Leaders pinned by an operator.
     pub held: BTreeMap<Group, NodeId>,
     /// Balancing is allowed, because no leader has moved recently.
@@ -136,8 +138,9 @@ impl Leadership {
             return [*held].into();
         }
         let quick = self.quick_majority(placement);
+        let spread = self.spread.get(&(placement.hub, placement.partition)).filter(|_| self.is_calm);
         let preferences =
-            [self.at_owner.get(&placement.hub), quick.as_ref(), self.preferred.get(&placement.hub)];
+            [self.at_owner.get(&placement.hub), quick.as_ref(), self.preferred.get(&placement.hub), spread];
         preferences
             .into_iter()
             .flatten()

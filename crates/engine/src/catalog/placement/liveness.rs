@@ -47,23 +47,23 @@ impl NodeLiveness {
     }
 
     /// Returns the unresponsive nodes and their replacement deadlines.
-    pub fn absent(&self, replace_after: Duration) -> Absent {
-        let absence = |since: &Duration| Absence {
+    pub fn absent(&self, replace_after: Duration) -> UnresponsiveNodes {
+        let unresponsive = |since: &Duration| UnresponsiveNode {
             since: *since,
             replaced_at: (!self.too_many).then(|| self.counts_from.max(*since) + replace_after),
         };
-        let nodes = self.since.iter().map(|(node, since)| (*node, absence(since))).collect();
-        Absent { at: self.checked_at, nodes, ..Absent::default() }
+        let nodes = self.since.iter().map(|(node, since)| (*node, unresponsive(since))).collect();
+        UnresponsiveNodes { at: self.checked_at, nodes, ..UnresponsiveNodes::default() }
     }
 }
 
 /// The nodes that are unresponsive or unable to write at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Absent {
+pub struct UnresponsiveNodes {
     /// That moment. All times here are on the observer's clock.
     pub at: Duration,
     /// The unresponsive nodes.
-    pub nodes: BTreeMap<NodeId, Absence>,
+    pub nodes: BTreeMap<NodeId, UnresponsiveNode>,
     /// The subset that is reachable but reports a failed or stalled WAL.
     pub failed: BTreeSet<NodeId>,
     /// Nodes whose disk is full, or too full for a snapshot. They keep their replicas indefinitely.
@@ -76,7 +76,7 @@ pub struct Absent {
 
 /// An unresponsive node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Absence {
+pub struct UnresponsiveNode {
     /// The last contact, or the start of observation.
     pub since: Duration,
     /// The replacement deadline. `None` if so many nodes are unresponsive that an operator must
@@ -84,7 +84,7 @@ pub struct Absence {
     pub replaced_at: Option<Duration>,
 }
 
-impl Absent {
+impl UnresponsiveNodes {
     /// Whether a node is unresponsive.
     pub fn is_silent(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
@@ -92,7 +92,7 @@ impl Absent {
 
     /// Whether a node has passed its replacement deadline.
     pub fn is_replaced(&self, node: NodeId) -> bool {
-        let replaced_at = self.nodes.get(&node).and_then(|absence| absence.replaced_at);
+        let replaced_at = self.nodes.get(&node).and_then(|unresponsive| unresponsive.replaced_at);
         replaced_at.is_some_and(|at| at <= self.at)
     }
 

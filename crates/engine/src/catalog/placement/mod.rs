@@ -33,12 +33,12 @@ use choose::{Field, SearchGoal};
 pub use domains::{Level, all_in_one, only_named};
 pub use fault_tolerance::{DomainLoss, FaultTolerance, GroupTolerance, LevelTolerance, assess_tolerance};
 pub use leaders::{HandOver, Leadership};
-pub use liveness::{Absence, Absent, NodeLiveness};
+pub use liveness::{NodeLiveness, UnresponsiveNode, UnresponsiveNodes};
 pub use moves::{
     Blocked, Cluster, Move, MoveCause, Plan, blocked_by, instead_of, is_short, next_moves, obstacle_to,
     shortfall_of, weakened_by,
 };
-pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
+pub use refused::{NotPlaced, RejectedCandidate, Warning, barred, warnings};
 
 /// Maximum catalog voters. More slow its commits without making the quorum safer.
 const SEEDS_MAX: usize = 9;
@@ -121,13 +121,13 @@ pub fn place(
     now: &[NodeId],
 ) -> Result<Placed, NotPlaced> {
     let field = Field::new(nodes, loads, SearchGoal::of(requirements), now);
-    let passed = field.passed(nodes, &Absent::default());
+    let rejected = field.rejected(nodes, &UnresponsiveNodes::default());
     if !field.is_enough() {
         return Err(NotPlaced::TooFew {
             needed: requirements.min,
             of: nodes.len(),
             left: field.usable(),
-            passed,
+            rejected,
         });
     }
     let level = Level::of(requirements.survive);
@@ -135,7 +135,7 @@ pub fn place(
         && let Some((domain, like)) = field.only_domain()
     {
         let (of, domain) = (nodes.len(), domain.to_owned());
-        return Err(NotPlaced::OneDomain { level, domain, like: like.to_owned(), of, passed });
+        return Err(NotPlaced::OneDomain { level, domain, like: like.to_owned(), of, rejected });
     }
     let chosen = field.choose();
     let warnings = warnings(nodes, &field.nodes(&chosen), requirements);
@@ -163,7 +163,12 @@ fn home(nodes: &[NodeView], placements: &[PlacementView]) -> Option<NodeId> {
 /// The nodes that may vote on the catalog, and how many should.
 ///
 /// An unresponsive node counts until it is replaced, but never justifies adding seed nodes.
-fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent: &Absent) -> Field<'a> {
+fn seeds_field<'a>(
+    nodes: &'a [NodeView],
+    loads: &Loads,
+    now: &[NodeId],
+    absent: &UnresponsiveNodes,
+) -> Field<'a> {
     let counts = |node: &&NodeView| node.state == NodeState::Active && !absent.is_replaced(node.id);
     let mut all: Vec<&NodeView> = nodes.iter().filter(counts).collect();
     // The label never costs the catalog its fault tolerance.

@@ -12,9 +12,10 @@ use std::collections::BTreeSet;
 use crate::catalog::placement::choose::{Field, SearchGoal, without};
 use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
-    Absence, Absent, CATALOG, Group, Loads, Requirements, THIRD, home, loads, place, seeds_field,
+    CATALOG, Group, Loads, Requirements, THIRD, UnresponsiveNode, UnresponsiveNodes, home, loads, place,
+    seeds_field,
 };
-use crate::catalog::{HubView, NodeState, NodeView, PlacementView, Survive};
+use crate::catalog::{HubView, NodeState, NodeView, PlacementView, Survive, hubs_by_id};
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::mutants;
 
@@ -30,7 +31,7 @@ pub struct Cluster<'a> {
     /// Groups with a change in progress, which are skipped.
     pub changing: &'a BTreeSet<(HubId, PartitionId)>,
     /// Unresponsive and full nodes.
-    pub absent: &'a Absent,
+    pub absent: &'a UnresponsiveNodes,
 }
 
 /// One change of a placement.
@@ -91,10 +92,15 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
         return Plan::default();
     }
     let mut loads = loads(cluster.placements);
-    let mut plan = Plan::default();
+    let (mut plan, hubs) = (Plan::default(), hubs_by_id(cluster.hubs));
+    // A partition's move depends on no other hub, so its steps need not search the list.
+    let around = |placement: &PlacementView| match hubs.get(&placement.hub) {
+        Some(hub) => Cluster { hubs: std::slice::from_ref(*hub), ..cluster },
+        None => cluster,
+    };
     let mut groups: Vec<(MoveCause, &PlacementView)> = Vec::new();
     for placement in settled(cluster) {
-        match urgency(cluster, &loads, placement) {
+        match urgency(around(placement), &loads, placement) {
             Ok(Some(why)) => groups.push((why, placement)),
             Ok(None) => {}
             Err(blocked) => plan.blocked.push(blocked),
@@ -104,7 +110,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
     let mut moved: BTreeSet<Group> = BTreeSet::new();
     for (_, placement) in groups {
         if plan.moves.len() < limit
-            && let Some((why, nodes)) = step(cluster, &loads, placement)
+            && let Some((why, nodes)) = step(around(placement), &loads, placement)
         {
             note(&mut loads, placement, &nodes);
             moved.insert((placement.hub, placement.partition));
@@ -116,7 +122,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
         let is_free = placement.hub != CATALOG && !moved.contains(&(placement.hub, placement.partition));
         if plan.moves.len() < limit
             && is_free
-            && let Some(nodes) = balance(cluster, &loads, placement)
+            && let Some(nodes) = balance(around(placement), &loads, placement)
         {
             note(&mut loads, placement, &nodes);
             plan.moves.push(to(placement, nodes, MoveCause::Balance));
@@ -128,7 +134,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
 /// The move that a group would make if it lost `node`; `None` if no replacement is available now.
 pub fn instead_of(cluster: Cluster<'_>, placement: &PlacementView, node: NodeId) -> Option<Move> {
     let (mut absent, now) = (cluster.absent.clone(), cluster.absent.at);
-    absent.nodes.insert(node, Absence { since: now, replaced_at: Some(now) });
+    absent.nodes.insert(node, UnresponsiveNode { since: now, replaced_at: Some(now) });
     let (why, nodes) = step(Cluster { absent: &absent, ..cluster }, &loads(cluster.placements), placement)?;
     (!nodes.contains(&node)).then(|| to(placement, nodes, why))
 }
@@ -225,7 +231,7 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
 }
 
 /// The nodes that keep a replica or can get one now.
-fn counted_on(nodes: &[NodeView], keep: &[NodeId], absent: &Absent) -> Vec<NodeView> {
+fn counted_on(nodes: &[NodeView], keep: &[NodeId], absent: &UnresponsiveNodes) -> Vec<NodeView> {
     nodes.iter().filter(|node| keep.contains(&node.id) || absent.bars(node.id).is_none()).cloned().collect()
 }
 
@@ -328,7 +334,8 @@ fn urgency(
             return Ok(Some(MoveCause::Leaves));
         }
         let (needed, of, left) = (now.len(), cluster.nodes.len(), field.usable());
-        let why = NotPlaced::TooFew { needed, of, left, passed: field.passed(cluster.nodes, cluster.absent) };
+        let why =
+            NotPlaced::TooFew { needed, of, left, rejected: field.rejected(cluster.nodes, cluster.absent) };
         let PlacementView { hub, partition, .. } = *placement;
         return Err(Blocked { hub, partition, node: *node, why });
     }

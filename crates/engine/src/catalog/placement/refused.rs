@@ -12,7 +12,7 @@ use crate::id::NodeId;
 
 /// A node that cannot be chosen, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Passed {
+pub struct RejectedCandidate {
     /// The node's name.
     pub node: String,
     /// Its condition: draining, removed, unresponsive, full, out of disk space, or forbidden by the hub's policy.
@@ -31,7 +31,7 @@ pub enum NotPlaced {
         /// Number of eligible nodes.
         left: usize,
         /// The ineligible nodes.
-        passed: Vec<Passed>,
+        rejected: Vec<RejectedCandidate>,
     },
     /// All nodes share one fault domain, and the operator has not accepted that.
     OneDomain {
@@ -44,26 +44,26 @@ pub enum NotPlaced {
         /// Total number of nodes.
         of: usize,
         /// Nodes that are ineligible for another reason.
-        passed: Vec<Passed>,
+        rejected: Vec<RejectedCandidate>,
     },
 }
 
 impl fmt::Display for NotPlaced {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooFew { needed, of, left, passed } => {
+            Self::TooFew { needed, of, left, rejected } => {
                 write!(
                     f,
                     "{needed} replicas need one node each, but only {left} of {of} nodes are eligible"
                 )?;
-                write_passed(f, passed)
+                write_rejected(f, rejected)
             }
-            Self::OneDomain { level, domain, like, of, passed } => {
-                let others = of - passed.len();
+            Self::OneDomain { level, domain, like, of, rejected } => {
+                let others = of - rejected.len();
                 write!(f, "{others} of {of} nodes are in one {level}, ")?;
                 let named = if domain.is_empty() { "which has no name" } else { domain.as_str() };
                 write!(f, "{named}, including {like:?}: losing it would lose every replica")?;
-                write_passed(f, passed)
+                write_rejected(f, rejected)
             }
         }
     }
@@ -71,8 +71,8 @@ impl fmt::Display for NotPlaced {
 
 impl std::error::Error for NotPlaced {}
 
-fn write_passed(f: &mut fmt::Formatter<'_>, passed: &[Passed]) -> fmt::Result {
-    for (at, Passed { node, is }) in passed.iter().enumerate() {
+fn write_rejected(f: &mut fmt::Formatter<'_>, rejected: &[RejectedCandidate]) -> fmt::Result {
+    for (at, RejectedCandidate { node, is }) in rejected.iter().enumerate() {
         write!(f, "{} {node:?} is {is}", if at == 0 { ":" } else { "," })?;
     }
     Ok(())
@@ -102,7 +102,7 @@ pub enum Warning {
         target: usize,
     },
     /// A replica violates its hub's placement policy.
-    Misplaced(Passed),
+    Misplaced(RejectedCandidate),
     /// The loss of one domain stops the partition.
     DomainIsFatal {
         /// The domain's level.
@@ -122,7 +122,9 @@ impl fmt::Display for Warning {
             Self::FewReplicas { placed, target } => {
                 write!(f, "{placed} replicas, below the target of {target}")
             }
-            Self::Misplaced(Passed { node, is }) => write!(f, "a replica is on {node:?}, which is {is}"),
+            Self::Misplaced(RejectedCandidate { node, is }) => {
+                write!(f, "a replica is on {node:?}, which is {is}")
+            }
             Self::DomainIsFatal { level, domain, replicas, of } => {
                 let domain = if domain.is_empty() { "without a name" } else { domain.as_str() };
                 write!(
@@ -143,7 +145,7 @@ pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], requirements: Requirement
     }
     for node in nodes.iter().filter(|node| chosen.contains(&node.id)) {
         let why = requirements.policy.keeps_off(&node.fault_domain);
-        warnings.extend(why.map(|is| Warning::Misplaced(Passed { node: node.name.clone(), is })));
+        warnings.extend(why.map(|is| Warning::Misplaced(RejectedCandidate { node: node.name.clone(), is })));
     }
     let level = Level::of(requirements.survive);
     for (domain, replicas) in counts(nodes, chosen, level) {

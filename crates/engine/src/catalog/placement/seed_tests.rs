@@ -110,7 +110,7 @@ fn the_catalog_tolerates_any_domain_loss_if_some_seed_node_count_can() {
 
 #[test]
 fn unresponsive_nodes_or_regions_do_not_change_the_seed_set() {
-    let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(60)) };
+    let unresponsive = UnresponsiveNode { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(60)) };
     for seed in 0..300 {
         let mut rng = TestRng(seed);
         let mut nodes = topology(&mut rng, 14, seed % 2 == 0);
@@ -118,7 +118,10 @@ fn unresponsive_nodes_or_regions_do_not_change_the_seed_set() {
         let (placements, changing) = (&[placement(0, 0, &joined(&nodes))], &BTreeSet::new());
         for region in ["/r0", "/r1", "/r2", "none"] {
             let silent = nodes.iter().filter(|it| it.fault_domain.starts_with(region) || rng.below(6) == 0);
-            let absent = &Absent { nodes: silent.map(|it| (it.id, absence)).collect(), ..Absent::default() };
+            let absent = &UnresponsiveNodes {
+                nodes: silent.map(|it| (it.id, unresponsive)).collect(),
+                ..UnresponsiveNodes::default()
+            };
             let plan = next_moves(Cluster { nodes: &nodes, hubs: &[], placements, changing, absent }, 9);
             assert_eq!(plan, Plan::default(), "seed {seed}: {absent:?}");
         }
@@ -128,9 +131,12 @@ fn unresponsive_nodes_or_regions_do_not_change_the_seed_set() {
 #[test]
 fn seed_nodes_are_not_added_if_region_tolerance_would_need_unresponsive_nodes() {
     let (nodes, changing) = (&lopsided(&[3, 2, 2], in_region), &BTreeSet::new());
-    let (placements, absence) =
-        (&[placement(0, 0, &ids(&[1, 4, 6]))], Absence { since: Duration::ZERO, replaced_at: None });
-    let absent = &Absent { nodes: [5, 7].map(|id| (NodeId(id), absence)).into(), ..Absent::default() };
+    let (placements, unresponsive) =
+        (&[placement(0, 0, &ids(&[1, 4, 6]))], UnresponsiveNode { since: Duration::ZERO, replaced_at: None });
+    let absent = &UnresponsiveNodes {
+        nodes: [5, 7].map(|id| (NodeId(id), unresponsive)).into(),
+        ..UnresponsiveNodes::default()
+    };
     assert_eq!(next_moves(Cluster { nodes, hubs: &[], placements, changing, absent }, 9), Plan::default());
 }
 
@@ -139,8 +145,9 @@ fn surplus_seed_nodes_leave_the_large_region_unresponsive_ones_first() {
     let nodes = &lopsided(&[3, 1, 1], in_region);
     let (placements, changing) = (&[placement(0, 0, &ids(&[1, 2, 3, 4, 5]))], &BTreeSet::new());
     assert_eq!(settled(nodes, &ids(&[1, 2, 3, 4, 5])), ids(&[3, 4, 5]));
-    let absence = Absence { since: Duration::ZERO, replaced_at: None };
-    let absent = &Absent { nodes: [(NodeId(3), absence)].into(), ..Absent::default() };
+    let unresponsive = UnresponsiveNode { since: Duration::ZERO, replaced_at: None };
+    let absent =
+        &UnresponsiveNodes { nodes: [(NodeId(3), unresponsive)].into(), ..UnresponsiveNodes::default() };
     let plan = next_moves(Cluster { nodes, hubs: &[], placements, changing, absent }, 9);
     assert_eq!(plan.moves[0].nodes, ids(&[2, 4, 5]));
 }
@@ -187,7 +194,7 @@ fn seed_nodes_spread_over_fault_and_upgrade_domains_in_any_join_order() {
 fn health_warns_if_seed_nodes_tolerate_less_than_a_hub_requires() {
     let (nodes, led) = (&lopsided(&[3, 1, 1], in_region), BTreeSet::from([(CATALOG, PartitionId(0))]));
     let findings = |seeds: &[u64], hubs: &[HubView]| -> Vec<String> {
-        let (placements, absent) = (&[placement(0, 0, &ids(seeds))], &Absent::default());
+        let (placements, absent) = (&[placement(0, 0, &ids(seeds))], &UnresponsiveNodes::default());
         let found = observed(Cluster { nodes, hubs, placements, changing: &BTreeSet::new(), absent }, &led);
         found[&Kind::Catalog.into()].iter().map(|finding| finding.description.clone()).collect()
     };
@@ -203,7 +210,7 @@ fn a_drain_weakens_the_catalog_only_if_no_seed_node_count_is_as_tolerant() {
     let weakened = |sizes: &[usize], survive, drained| {
         let nodes = &lopsided(sizes, in_region);
         let (hubs, placements) = (&[hub(1, survive, 3)], &[placement(0, 0, &joined(nodes))]);
-        let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+        let (changing, absent) = (&BTreeSet::new(), &UnresponsiveNodes::default());
         !weakened_by(Cluster { nodes, hubs, placements, changing, absent }, NodeId(drained)).is_empty()
     };
     assert!(weakened(&[3, 1, 1], Survive::Region, 5));
@@ -217,10 +224,10 @@ fn drain_and_shrink_checks_do_not_count_on_unresponsive_nodes() {
         let nodes: &Vec<NodeView> = &(1..).zip(zones).map(|(id, zone)| node(id, zone, "", "")).collect();
         let hubs = &[hub(1, Survive::Zone, on.len().try_into().unwrap())];
         let (placements, changing, mut absent) =
-            (&[placement(1, 0, &ids(on))], &BTreeSet::new(), Absent::default());
-        absent
-            .nodes
-            .extend(is_silent.then_some((NodeId(5), Absence { since: absent.at, replaced_at: None })));
+            (&[placement(1, 0, &ids(on))], &BTreeSet::new(), UnresponsiveNodes::default());
+        absent.nodes.extend(
+            is_silent.then_some((NodeId(5), UnresponsiveNode { since: absent.at, replaced_at: None })),
+        );
         let cluster = Cluster { nodes, hubs, placements, changing, absent: &absent };
         let three = HubView { replicas_target: 3, ..hubs[0].clone() };
         (weakened_by(cluster, NodeId(4)).is_empty(), obstacle_to(cluster, &hubs[0], &three).is_none())
@@ -253,7 +260,7 @@ fn health_warns_about_a_site_only_if_there_is_another() {
             node.site = site.to_owned();
         }
         let (hubs, placements) = (&[hub(1, Survive::Region, 3)], &[placement(0, 0, &ids(&[1, 2, 3]))]);
-        let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+        let (changing, absent) = (&BTreeSet::new(), &UnresponsiveNodes::default());
         let cluster = Cluster { nodes: &nodes, hubs, placements, changing, absent };
         observed(cluster, &BTreeSet::from([(CATALOG, PartitionId(0))]))[&Kind::Catalog.into()].len()
     };

@@ -242,6 +242,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         backup: Default::default(),
         former_locations: Vec::new(),
         origin: None,
+        key_partitions: 0,
     }
 }
 
@@ -269,7 +270,8 @@ pub(super) fn settle(
 ) -> Plan {
     let changing = BTreeSet::new();
     for _ in 0..2_000 {
-        let cluster = Cluster { nodes, hubs, placements, changing: &changing, absent: &Absent::default() };
+        let cluster =
+            Cluster { nodes, hubs, placements, changing: &changing, absent: &UnresponsiveNodes::default() };
         let plan = next_moves(cluster, 3);
         assert!(plan.moves.len() <= 3);
         if plan.moves.is_empty() {
@@ -335,7 +337,7 @@ fn rebalancing_terminates_and_empties_a_draining_node_or_reports_why_not() {
             hubs: &hubs,
             placements: &placements,
             changing: &changing,
-            absent: &Absent::default(),
+            absent: &UnresponsiveNodes::default(),
         };
         let foreseen = blocked_by(cluster, leaver);
         nodes[leaves].state = NodeState::Draining;
@@ -408,17 +410,18 @@ fn a_two_node_cluster_can_lose_one_node_and_drain_either() {
 fn one_replica_grows_to_three_and_two_stay_while_the_third_node_is_unresponsive() {
     let nodes: Vec<NodeView> = (1..=3).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = ([hub(1, Survive::Host, 3)], BTreeSet::new());
-    let absence = Absence { since: std::time::Duration::ZERO, replaced_at: None };
-    let silent = Absent { nodes: [(NodeId(3), absence)].into(), ..Absent::default() };
-    let next = |now: &[u64], absent: &Absent| -> Vec<Vec<NodeId>> {
+    let unresponsive = UnresponsiveNode { since: std::time::Duration::ZERO, replaced_at: None };
+    let silent =
+        UnresponsiveNodes { nodes: [(NodeId(3), unresponsive)].into(), ..UnresponsiveNodes::default() };
+    let next = |now: &[u64], absent: &UnresponsiveNodes| -> Vec<Vec<NodeId>> {
         let placements = [placement(1, 0, &ids(now))];
         let cluster =
             Cluster { nodes: &nodes, hubs: &hubs, placements: &placements, changing: &changing, absent };
         next_moves(cluster, 9).moves.into_iter().map(|step| step.nodes).collect()
     };
     assert!(next(&[1], &silent).is_empty() && next(&[1, 2], &silent).is_empty());
-    assert_eq!(next(&[1], &Absent::default()), [ids(&[1, 2, 3])]);
-    assert_eq!(next(&[1, 2], &Absent::default()), [ids(&[1, 2, 3])]);
+    assert_eq!(next(&[1], &UnresponsiveNodes::default()), [ids(&[1, 2, 3])]);
+    assert_eq!(next(&[1, 2], &UnresponsiveNodes::default()), [ids(&[1, 2, 3])]);
 
     let hubs = &[HubView { replicas_min: 2, origin: Some(Default::default()), ..hub(1, Survive::Host, 3) }];
     let placements = &[placement(1, 0, &ids(&[1]))];
@@ -430,8 +433,8 @@ fn one_replica_grows_to_three_and_two_stay_while_the_third_node_is_unresponsive(
 fn a_replica_lost_during_a_move_does_not_evict_its_predecessor_in_a_pair() {
     let nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
-    let mut absent = Absent::default();
-    absent.nodes.insert(NodeId(3), Absence { since: absent.at, replaced_at: Some(absent.at) });
+    let mut absent = UnresponsiveNodes::default();
+    absent.nodes.insert(NodeId(3), UnresponsiveNode { since: absent.at, replaced_at: Some(absent.at) });
     let next = |now: &[u64], nodes: &[NodeView]| {
         let placements = &[PlacementView { left: ids(&[2]), ..placement(1, 0, &ids(now)) }];
         let mut plan = next_moves(Cluster { nodes, hubs, placements, changing, absent: &absent }, 9);
@@ -457,11 +460,12 @@ fn load_balancing_skips_a_partition_with_an_unresponsive_replica() {
     let nodes: &Vec<NodeView> = &(1..=4).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
     let placements: &Vec<PlacementView> = &(0..8).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
-    let moves =
-        |absent: &Absent| next_moves(Cluster { nodes, hubs, placements, changing, absent }, 9).moves.len();
-    let mut absent = Absent::default();
+    let moves = |absent: &UnresponsiveNodes| {
+        next_moves(Cluster { nodes, hubs, placements, changing, absent }, 9).moves.len()
+    };
+    let mut absent = UnresponsiveNodes::default();
     assert_eq!(moves(&absent), 6);
-    absent.nodes.insert(NodeId(3), Absence { since: absent.at, replaced_at: None });
+    absent.nodes.insert(NodeId(3), UnresponsiveNode { since: absent.at, replaced_at: None });
     assert_eq!(moves(&absent), 0);
 }
 
@@ -476,7 +480,7 @@ fn a_single_node_keeps_all_replicas_whether_or_not_it_is_registered() {
                 hubs: &hubs,
                 placements: &placements,
                 changing: &changing,
-                absent: &Absent::default(),
+                absent: &UnresponsiveNodes::default(),
             },
             10,
         )
@@ -499,7 +503,7 @@ fn a_group_that_is_changing_is_left_alone() {
         hubs: &hubs,
         placements: &placements,
         changing: &changing,
-        absent: &Absent::default(),
+        absent: &UnresponsiveNodes::default(),
     };
     assert_eq!(next_moves(cluster, 10), Plan::default());
 }
@@ -558,7 +562,7 @@ fn lost_replicas_fit_elsewhere_only_with_enough_capacity_on_allowed_nodes() {
         (nodes[3].capacity, hubs[0].placement.invalid) = (Some(capacity), vec![invalid.to_owned()]);
         let found = assess_tolerance(&nodes, &hubs, &placements, &BTreeSet::new());
         assert_eq!(found.levels[0].domains[0].fits_elsewhere, stay == 0);
-        let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+        let (changing, absent) = (&BTreeSet::new(), &UnresponsiveNodes::default());
         let cluster = Cluster { nodes: &nodes, hubs: &hubs, placements: &placements, changing, absent };
         assert_eq!(blocked_by(cluster, NodeId(1)).len(), stay);
     }
@@ -571,14 +575,14 @@ fn a_policy_that_packs_one_zone_or_needs_an_unresponsive_node_is_blocked() {
     let nodes: Vec<NodeView> = (1..).zip(zones).map(|(id, zone)| node(id, zone, "", "west")).collect();
     let (hubs, placements) = (&[hub(1, Survive::Zone, 3)], &[placement(1, 0, &ids(&[1, 2, 3]))]);
     let policy = PlacementPolicy { required: vec!["/eu/a".to_owned()], ..PlacementPolicy::default() };
-    let findings = |absent: &Absent| {
+    let findings = |absent: &UnresponsiveNodes| {
         let cluster = Cluster { nodes: &nodes, hubs, placements, changing: &BTreeSet::new(), absent };
         obstacle_to(cluster, &hubs[0], &HubView { placement: policy.clone(), ..hubs[0].clone() })
             .unwrap_or_default()
     };
-    let mut absent = Absent::default();
+    let mut absent = UnresponsiveNodes::default();
     assert!(findings(&absent).contains("losing the zone /eu/a would lose 3 of 3"));
-    absent.nodes.insert(NodeId(5), Absence { since: absent.at, replaced_at: None });
+    absent.nodes.insert(NodeId(5), UnresponsiveNode { since: absent.at, replaced_at: None });
     assert!(findings(&absent).contains("3 replicas need one node each"));
 }
 
@@ -586,7 +590,7 @@ fn a_policy_that_packs_one_zone_or_needs_an_unresponsive_node_is_blocked() {
 fn a_node_with_a_full_disk_keeps_its_replicas_but_gets_no_new_ones() {
     let nodes: &Vec<NodeView> = &(1..=4).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
-    let absent = &Absent { full: [NodeId(3)].into(), ..Absent::default() };
+    let absent = &UnresponsiveNodes { full: [NodeId(3)].into(), ..UnresponsiveNodes::default() };
     let placements = &[placement(1, 0, &ids(&[1, 2, 3])), placement(1, 1, &ids(&[1, 2, 4]))];
     let cluster = Cluster { nodes, hubs, placements, changing, absent };
     assert_eq!(next_moves(cluster, 9), Plan::default());
@@ -613,8 +617,8 @@ fn no_second_witness_is_added_before_the_first_has_left() {
     let nodes: &Vec<NodeView> = &(1..).zip(["a", "b", "b", "v", "w"]).map(at).collect();
     let (mut hubs, mut placements) = ([hub(1, Survive::Host, 3)], [placement(1, 0, &ids(&[1, 2, 4]))]);
     hubs[0].placement.invalid = vec!["/a".to_owned(), "/v".to_owned()];
-    placements[0].replicas[2].replica += crate::catalog::WITNESSES_FROM;
-    let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+    placements[0].replicas[2].replica += crate::id::WITNESSES_FROM;
+    let (changing, absent) = (&BTreeSet::new(), &UnresponsiveNodes::default());
     let plan = next_moves(Cluster { nodes, hubs: &hubs, placements: &placements, changing, absent }, 1);
     assert_eq!(plan.moves[0].nodes, ids(&[2, 4, 3]));
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::tests::{TestRng, hub, ids, node, placement};
 use super::*;
-use crate::catalog::WITNESSES_FROM;
+use crate::id::WITNESSES_FROM;
 
 const WISH: Requirements = Requirements {
     survive: Survive::Host,
@@ -92,7 +92,7 @@ fn a_witness_node_can_be_an_ordinary_catalog_voter() {
 #[test]
 fn a_joining_witness_replaces_a_sites_second_replica_and_never_leads() {
     let nodes = nodes("west west east third*");
-    let (hubs, absent) = (vec![hub(1, Survive::Host, 3)], Absent::default());
+    let (hubs, absent) = (vec![hub(1, Survive::Host, 3)], UnresponsiveNodes::default());
     let mut now = placement(1, 0, &ids(&[1, 2, 3]));
     let changing = BTreeSet::new();
     let placements = [now.clone()];

@@ -97,6 +97,8 @@ impl State<'_> {
         let mut policy = command.policy();
         if let Command::SetBackup(change) = command {
             policy.operation = self.backup_operation(change)?;
+        } else if let Command::SetRetention(change) = command {
+            policy.operation = self.retention_operation(change)?;
         } else if let Command::SetRecoveryPolicy(change) = command {
             let before = self.row(&change.hub)?.and_then(|it| it.recovery);
             policy.operation = change.policy.operation_after(before.as_deref());

@@ -8,16 +8,21 @@ mod table;
 pub use table::{AdminOp, Guard, Rules, Scratch};
 
 use super::audit::TEXT_BYTES_MAX;
-use super::backup::{BACKUP_SINCE, ENCRYPTION_SINCE, REGISTER_SINCE, TAKEOVER_SINCE};
+use super::backup::{BACKUP_SINCE, ENCRYPTION_SINCE, LinkStep, REGISTER_SINCE, TAKEOVER_SINCE};
+use super::credentials::MONITOR_SINCE;
 use super::drills::{DRILLS_SINCE, DrillStep};
-use super::recovery::RECOVERY_SINCE;
+use super::hub_limits::FAIRNESS_SINCE;
 use super::services::{ChangeService, RESOURCES_SINCE, SERVICES_SINCE};
 use super::upgrade::{EVIDENCE_SINCE, NEEDS_WORK_SINCE};
 use super::{
-    Command, CreateCredential, FENCES_SINCE, FOLLOW_WORKERS_SINCE, KEEPS_SITES_SINCE, LIMITS_SINCE, Lock,
-    NodeState, REQUESTS_SINCE, RecordAuditEvent, Role, UNDELETE_DRAINED_SINCE, is_node_name,
+    AFTER_BACKUP_SINCE, Command, CreateCredential, CreateHub, FENCES_SINCE, FOLLOW_WORKERS_SINCE,
+    HUB_SETTINGS_SINCE, HubLimits, KEEPS_SITES_SINCE, LIMITS_SINCE, Lock, NodeState, REQUESTS_SINCE,
+    RecordAuditEvent, Role, UNDELETE_DRAINED_SINCE, is_node_name,
 };
-use crate::partition::command::HOLDING_SINCE;
+use crate::partition::command::{CANCELLATION_SINCE, HOLDING_SINCE};
+use crate::partition::erasure::ERASURE_SINCE;
+use crate::partition::transfer::TRANSFER_SINCE;
+use crate::recovery::RECOVERY_SINCE;
 
 /// First cluster version that checks the lock before approval, audits every refusal by a guard, and stores which drill owns a
 /// hub.
@@ -84,8 +89,10 @@ impl Command {
             Self::CreateHub(it) => Policy::of(Op::CreateHub, &it.name, "")
                 .needs(2, it.policy.is_some())
                 .needs(3, it.placement.is_some())
+                .needs(HUB_SETTINGS_SINCE, has_settings(it))
                 .needs(LIMITS_SINCE, it.limits.is_some())
                 .needs(HOLDING_SINCE, it.limits.as_ref().is_some_and(|it| it.holds))
+                .needs(AFTER_BACKUP_SINCE, it.limits.iter().any(|it| it.after_backup().next().is_some()))
                 .needs(RECOVERY_SINCE, it.volatile || it.recovery.is_some())
                 .needs(FOLLOW_WORKERS_SINCE, !it.app.is_empty())
                 .needs(FOLLOW_WORKERS_SINCE, it.policy.iter().any(|it| it.follow_workers.is_some())),
@@ -95,7 +102,13 @@ impl Command {
             Self::RemoveHub(it) => Policy::of(Op::RemoveHub, &it.name, ""),
             Self::SetPlacementPolicy(it) => Policy::of(Op::SetPlacement, &it.name, &it.policy.to_string()),
             Self::SetReplication(it) => Policy::of(Op::SetReplication, &it.name, &it.to_string()),
-            Self::SetLimits(it) => Policy::from(it.audit_text()).needs(HOLDING_SINCE, it.holds.is_some()),
+            Self::SetLimits(it) => Policy::from(it.audit_text())
+                .needs(HOLDING_SINCE, it.holds.is_some())
+                .needs(FAIRNESS_SINCE, it.fair_by_tag.is_some() || it.priority_by_tag.is_some())
+                .needs(CANCELLATION_SINCE, it.activity.iter().any(|it| it.heartbeat_timeout_ms.is_some()))
+                .needs(AFTER_BACKUP_SINCE, it.activity.iter().any(|it| it.after_backup.is_some())),
+            Self::SetRetention(it) => it.audit_text().into(),
+            Self::SetSubscription(it) => it.audit_text().into(),
 
             Self::RegisterNode(it) if it.replaces != 0 => {
                 Policy::of(Op::RejoinNode, &it.name, &format!("replaces node {}", it.replaces))
@@ -132,7 +145,8 @@ impl Command {
             Self::NoteReturn(it) => Policy::of(Op::ProposeFailback, &it.hub, ""),
 
             Self::CreateCredential(it) => Policy::of(Op::CreateCredential, &it.name, &granted(it))
-                .needs(SERVICES_SINCE, it.roles().any(|role| role == Role::Deployer)),
+                .needs(SERVICES_SINCE, it.roles().any(|role| role == Role::Deployer))
+                .needs(MONITOR_SINCE, it.roles().any(|role| role == Role::Monitor)),
             Self::RemoveCredential(it) => Policy::of(Op::RevokeCredential, &it.name, ""),
             Self::SetClusterSettings(it) => {
                 let operation = if it.needs_approval { Op::SetClusterSettings } else { Op::DisableApproval };
@@ -149,15 +163,26 @@ impl Command {
 
             Self::SetBackup(it) => it.audit_text().into(),
             Self::BeginRestore(it) => Policy::from(it.audit_text())
-                .needs(TAKEOVER_SINCE, it.origin.rehearsal || it.origin.takeover.is_some()),
+                .needs(HUB_SETTINGS_SINCE, has_settings(&it.hub))
+                .needs(TRANSFER_SINCE, it.hub.key_partitions > 0)
+                .needs(TAKEOVER_SINCE, it.origin.rehearsal || it.origin.takeover.is_some())
+                .needs(AFTER_BACKUP_SINCE, it.hub.limits.iter().any(|it| it.after_backup().next().is_some())),
             Self::BranchArchive(it) => {
                 Policy::bookkeeping(TAKEOVER_SINCE).needs(REGISTER_SINCE, !it.cut.is_empty())
             }
             Self::SetSuperseded(_) => Policy::bookkeeping(TAKEOVER_SINCE),
             Self::TakeOver(_) => Policy::bookkeeping(REGISTER_SINCE),
+            Self::ImportAuditEvents(_) => Policy::bookkeeping(super::audit::AUDIT_IMPORT_SINCE),
             Self::EncryptBackups(_) => Policy::bookkeeping(ENCRYPTION_SINCE),
             Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), it.since()),
-            Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE).needs(it.since(), true),
+            Self::ChangeTransfer(it) => Policy::job_step(it.audit_text(), TRANSFER_SINCE),
+            Self::ChangeErasure(it) => Policy::job_step(it.audit_text(), ERASURE_SINCE),
+            Self::ChangeLink(it) => {
+                Policy::job_step(it.audit_text(), BACKUP_SINCE).needs(it.since(), true).needs(
+                    HUB_SETTINGS_SINCE,
+                    matches!(&it.step, Some(LinkStep::Promote(it)) if has_settings(&it.hub)),
+                )
+            }
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),
             Self::BeginRecovery(it) => Policy::of(Op::BeginRecovery, &it.name, &format!("plan {}", it.plan)),
             Self::UpdateRecovery(it) => Policy::job_step(it.audit_text(), it.since()),
@@ -192,6 +217,10 @@ impl Command {
             }
         }
     }
+}
+
+fn has_settings(hub: &CreateHub) -> bool {
+    hub.limits.as_ref().is_some_and(HubLimits::has_settings)
 }
 
 fn listed(items: &[impl ToString]) -> String {

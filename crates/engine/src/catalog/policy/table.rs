@@ -108,6 +108,14 @@ admin_operations! {
         SetHolding: "set-limits", 6, Always, Never, Exempt;
         /// Let starts replace finished instances
         ReplaceFinished: "set-limits", 5, Since(6), Since(6), Exempt;
+        /// Retain finished instances longer
+        ExtendRetention: "set-retention", 7, Always, Never, Exempt;
+        /// Set, shorten or remove a task hub's retention
+        ShortenRetention: "set-retention", 7, Always, Always, Exempt;
+        /// Add or change a webhook subscription
+        SetSubscription: "set-subscription", 7, Always, Never, Exempt;
+        /// Remove a webhook subscription
+        RemoveSubscription: "remove-subscription", 7, Always, Never, Exempt;
         /// Join a node
         RegisterNode: "register-node", 1, Never, Never, Same;
         /// Rejoin a node that has lost its data
@@ -162,6 +170,16 @@ admin_operations! {
         FinishRestore: "finish-restore", 5, Never, Never, Same;
         /// Cancel a restore
         AbortRestore: "abort-restore", 5, Never, Never, Same;
+        /// Import a task hub from a file
+        ImportHub: "import-hub", 7, Always, Never, Exempt;
+        /// Change a task hub's partition count
+        ResizeHub: "resize-hub", 7, Always, Never, Exempt;
+        /// Complete an import or a resize
+        FinishTransfer: "finish-transfer", 7, Never, Never, Same;
+        /// Give up an import or a resize
+        AbortTransfer: "abort-transfer", 7, Never, Never, Same;
+        /// Erase instances and entities
+        Erase: "erase", 7, Never, Always, Exempt;
         /// Become the standby of a task hub
         CreateLink: "create-link", 5, Always, Never, Exempt;
         /// Accept a standby
@@ -258,6 +276,8 @@ admin_operations! {
         FreezeHub: "freeze-hub", 1, Never, Never, Same;
         /// Thaw a task hub
         ThawHub: "thaw-hub", 1, Never, Never, Same;
+        /// Export a task hub
+        ExportHub: "export-hub", 1, Never, Never, Same;
         /// Restore an instance or entity
         RestoreInstance: "restore-instance", 1, Never, Never, Same;
         /// Overwrite an entity with its backup

@@ -1,11 +1,10 @@
 //! The stored form of a recovery. Field numbers are never reused.
 
-use crate::catalog::backup::BackupConfig;
 use crate::id::{Lineage, LogId, NodeId};
-use crate::partition::command::Moment;
-use crate::partition::maintenance::{ChannelRepair, Cursors};
-use crate::recovery::{Decision, Evidence, Loss, Position, Refusal, Source, Survivors, Verdict};
+use crate::partition::maintenance::{BackupConfig, ChannelRepair, Cursors};
+use crate::recovery::{Decision, Evidence, Loss, Position, Refusal, Source, Survivors, Verdict, frozen_by};
 use crate::rows::Row;
+use crate::time::StoredTimestamp;
 
 /// The stages of a recovery, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -67,7 +66,7 @@ pub struct DataLossDecision {
     pub by: String,
     /// Set by the catalog.
     #[prost(message, required, tag = "3")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// Thaw without waiting for `replicas_min` voters.
     #[prost(bool, tag = "4")]
     pub accept_single_copy: bool,
@@ -180,7 +179,7 @@ pub struct PartitionRecovery {
     pub selected: Selection,
     /// Log time at [`Selection::commit`], once staged. Every write stamped before it is kept.
     #[prost(message, optional, tag = "5")]
-    pub complete_until: Option<Moment>,
+    pub complete_until: Option<StoredTimestamp>,
     /// The message channels that did not match the kept data.
     #[prost(message, repeated, tag = "6")]
     pub repairs: Vec<ChannelRepair>,
@@ -210,7 +209,7 @@ pub struct CursorReport {
     pub cursors: Vec<Cursors>,
     /// [`PartitionRecovery::complete_until`], if the report describes a staged table.
     #[prost(message, optional, tag = "3")]
-    pub complete_until: Option<Moment>,
+    pub complete_until: Option<StoredTimestamp>,
 }
 
 /// The recovery of some partitions of one hub. Once it has ended, this is its receipt.
@@ -284,13 +283,13 @@ pub struct RecoveryJob {
     pub blocked: String,
     /// Catalog time when it began.
     #[prost(message, required, tag = "21")]
-    pub began: Moment,
+    pub began: StoredTimestamp,
     /// The old lineages acknowledged no write after this time.
     #[prost(message, optional, tag = "22")]
-    pub fenced: Option<Moment>,
+    pub fenced: Option<StoredTimestamp>,
     /// Catalog time of the last update.
     #[prost(message, required, tag = "23")]
-    pub updated: Moment,
+    pub updated: StoredTimestamp,
     /// Whether the hub is volatile, so that a partition without survivors starts empty.
     #[prost(bool, tag = "160")]
     pub volatile: bool,
@@ -343,7 +342,7 @@ impl RecoveryJob {
         }
     }
 
-    /// The reason with which its partitions are frozen.
+    /// The reason with which its partitions are frozen. [`frozen_by`] parses it.
     pub fn freeze_reason(&self) -> String {
         format!("recovery-{}", self.id)
     }
@@ -352,18 +351,13 @@ impl RecoveryJob {
     pub fn has_released(jobs: &[Self], reason: &str) -> bool {
         let has_ended =
             |id| jobs.iter().find(|job| job.id >= id).is_some_and(|job| job.id > id || !job.is_running());
-        Self::frozen_by(reason).is_some_and(has_ended)
-    }
-
-    /// The job that a freeze reason names, if it names one.
-    pub fn frozen_by(reason: &str) -> Option<u32> {
-        reason.strip_prefix("recovery-")?.parse().ok()
+        frozen_by(reason).is_some_and(has_ended)
     }
 }
 
 /// The start of a group's current lineage, if a recovery began it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Founded {
+pub struct LineageStart {
     /// The lineage.
     #[prost(uint64, tag = "1")]
     pub lineage: u64,

@@ -8,7 +8,7 @@ mod steps;
 mod tasks;
 
 pub use job::{
-    CursorReport, DataLossDecision, Founded, PartitionRecovery, RecoveryJob, RecoveryStage, Resolution,
+    CursorReport, DataLossDecision, LineageStart, PartitionRecovery, RecoveryJob, RecoveryStage, Resolution,
     Selection, Trigger,
 };
 pub use policy::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
@@ -19,10 +19,9 @@ use super::backup::Origin;
 use super::replicas::{find_hub, placements_of};
 use super::{Command, NodeState, Refusal, Reply, SetNodeState, State, rows};
 use crate::id::{HubId, PartitionId};
+use crate::recovery::RECOVERY_SINCE;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// The cluster version that recovery needs.
-pub const RECOVERY_SINCE: u32 = 5;
 /// Receipts of finished recoveries that are kept.
 const RECEIPTS_MAX: usize = 100;
 
@@ -109,7 +108,7 @@ impl State<'_> {
                 }
             }
             for PartitionRecovery { partition, selected, .. } in &job.partitions {
-                let founded = Founded { lineage: job.lineage, index: selected.last.index + 1 };
+                let founded = LineageStart { lineage: job.lineage, index: selected.last.index + 1 };
                 self.place_founder((hub, PartitionId(*partition)), selected.founder, founded)?;
             }
         }

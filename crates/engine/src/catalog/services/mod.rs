@@ -14,9 +14,8 @@ pub use self::apply::{AssignService, ChangeService, ServiceAction};
 pub use self::definition::{Artifact, Definition, Probe};
 use super::{is_hub_name, rows};
 use crate::id::NodeId;
-use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Needs, Range, Row, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// First cluster version with hosted services, the deployer role and capacity reserves.
 pub const SERVICES_SINCE: u32 = 5;
@@ -62,7 +61,7 @@ pub struct Service {
     pub assignments: Vec<Assignment>,
     /// When it was deleted, unless it is active.
     #[prost(message, optional, tag = "8")]
-    pub deleted: Option<Moment>,
+    pub deleted: Option<StoredTimestamp>,
     /// A rolling upgrade controls the versions, so only scaling is allowed.
     #[prost(bool, tag = "9")]
     pub upgrading: bool,
@@ -81,7 +80,7 @@ pub struct ServiceVersion {
     pub definition: Definition,
     /// Log time of its creation.
     #[prost(message, required, tag = "3")]
-    pub created: Moment,
+    pub created: StoredTimestamp,
 }
 
 /// One desired instance.

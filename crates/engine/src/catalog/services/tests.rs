@@ -23,7 +23,7 @@ fn chosen(service: &Service, nodes: &[NodeView], state_of_first: HostState) -> V
 }
 
 #[test]
-fn commands_need_the_edition_and_the_current_revision() {
+fn commands_need_the_cluster_version_and_the_current_revision() {
     let mut machine = Machine::new();
     let (noted, outdated) =
         ([Effect::Reply(Reply::Noted)], [Effect::Reply(Reply::Refused(Refusal::PlanOutdated))]);

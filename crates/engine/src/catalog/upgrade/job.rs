@@ -1,7 +1,7 @@
 //! The stored form of a rolling upgrade. Two releases read it at once, so numbers are never reused.
 
-use crate::partition::command::Moment;
 use crate::rows::Row;
+use crate::time::StoredTimestamp;
 
 /// A rolling upgrade of a hosted service or of Outlast itself.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -38,7 +38,7 @@ pub struct Upgrade {
     pub by: String,
     /// Log time of the start.
     #[prost(message, required, tag = "11")]
-    pub began: Moment,
+    pub began: StoredTimestamp,
     /// If a plan began several upgrades, the id of its first; otherwise 0. They run in order.
     #[prost(uint32, tag = "12")]
     pub group: u32,
@@ -160,10 +160,10 @@ pub struct Progress {
     pub batch: Vec<u64>,
     /// When the stage began or was resumed.
     #[prost(message, required, tag = "6")]
-    pub since: Moment,
+    pub since: StoredTimestamp,
     /// When the upgrade was last started, resumed or reversed. Earlier failures no longer count.
     #[prost(message, required, tag = "7")]
-    pub attempt: Moment,
+    pub attempt: StoredTimestamp,
     /// Why it was rolled back or aborted.
     #[prost(string, tag = "8")]
     pub failure: String,

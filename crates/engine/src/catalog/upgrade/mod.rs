@@ -6,14 +6,12 @@
 mod job;
 
 pub use self::job::{Baseline, Member, Phase, Policy, Progress, Stage, Tally, Upgrade, WorkerBaseline};
-use super::rows::{self, AuditEventRow, audit_event_key};
+use super::rows::{self, audit_event_key};
 use super::services::{ChangeService, Definition};
-use super::{Outcome, RaiseClusterVersion, Refusal, Reply, State};
+use super::{AuditEventRecord, Outcome, RaiseClusterVersion, Refusal, Reply, State};
 use crate::catalog::{AdminOp, AuditText};
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// First cluster version with rolling upgrades.
-pub const UPGRADES_SINCE: u32 = 5;
 /// First cluster version that stores a [`WorkerBaseline`] and queues the upgrades of a plan.
 pub const EVIDENCE_SINCE: u32 = 6;
 /// First cluster version that stores [`Progress::needs_work`].
@@ -198,7 +196,7 @@ impl State<'_> {
         let from = audit_event_key(command.checked.saturating_add(1));
         let unread =
             self.tx.range(&Range { from, ..Range::all(KeyBuilder::table(rows::AUDIT_EVENT), usize::MAX) })?;
-        let mut events = unread.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes));
+        let mut events = unread.iter().map(|(_, bytes)| decode::<AuditEventRecord>(bytes));
         let is_held = events.any(|it| it.verb == HOLD_VERB && it.outcome() == Outcome::Done);
         if is_held || all(&self.tx)?.iter().any(Upgrade::holds_version) {
             return Ok(Reply::Refused(Refusal::PlanOutdated));

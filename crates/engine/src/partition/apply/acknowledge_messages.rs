@@ -1,11 +1,11 @@
 //! Applies a peer partition's durable acknowledgement of outbox messages up to a sequence number.
 
-use crate::catalog::recovery::RECOVERY_SINCE;
 use crate::id::PartitionId;
 use crate::limits;
 use crate::partition::command::{AcknowledgeMessages, Command};
 use crate::partition::effect::Effect;
 use crate::partition::state::State;
+use crate::recovery::RECOVERY_SINCE;
 use crate::rows::Loaded;
 
 pub(super) fn apply(state: &mut State, command: &AcknowledgeMessages) -> Loaded<()> {

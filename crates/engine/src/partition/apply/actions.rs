@@ -13,12 +13,12 @@ use crate::event::{
 };
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
-use crate::partition::apply::entities::asking;
+use crate::partition::apply::entities::calls;
 use crate::partition::apply::rewind::redelivery;
-use crate::partition::apply::rewind::unfail::{Name, Role, role};
+use crate::partition::apply::rewind::retained_history::{Name, Role, role};
 use crate::partition::apply::{confirmation, event, inherited_tags};
 use crate::partition::command::{
-    self, LockRoute, MessageBody, Moment, Parent, Redelivery, StartChild, TerminateInstance,
+    self, LockRoute, MessageBody, Parent, Redelivery, StartChild, TerminateInstance,
 };
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
@@ -28,6 +28,7 @@ use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::status::Ending;
 use crate::rows::Loaded;
+use crate::time::StoredTimestamp;
 
 const NOT_SUPPORTED: &str = "NotSupported";
 const LIMIT_EXCEEDED: &str = "LimitExceeded";
@@ -53,7 +54,7 @@ pub(super) fn perform_all(
 ) -> Loaded<Outcome> {
     let (actions, lock_way, replaces_finished) = (&turn.actions, turn.lock_way(), turn.replaces_finished);
     let refusal = refusal(state.cluster_version, actions)
-        .or_else(|| asking::refusal(state.cluster_version, instance, actions))
+        .or_else(|| calls::refusal(state.cluster_version, instance, actions))
         .or_else(|| {
             Some(FailureDetails::new(LIMIT_EXCEEDED, inherited_tags::excess(state, instance, actions)?))
         });
@@ -69,7 +70,7 @@ pub(super) fn perform_all(
     };
     let mut actions: Vec<&Action> = actions.iter().collect();
     if state.cluster_version >= command::QUIRKS_SINCE && turn.quirks.is_some_and(|it| it.repeats_signals) {
-        asking::drop_recorded_signals(state, instance, &mut actions)?;
+        calls::drop_recorded_signals(state, instance, &mut actions)?;
     }
     if matches!(outcome, Outcome::Ends(Ending::Failed, _)) {
         actions = beside_failure(state, instance, actions)?;
@@ -165,7 +166,7 @@ fn refusal(cluster_version: u32, actions: &[Action]) -> Option<FailureDetails> {
     what.map(|what| FailureDetails::new(NOT_SUPPORTED, format!("the orchestration asked for {what}")))
 }
 
-const CONTINUED_AS_NEW: i32 = 2;
+pub(super) const CONTINUED_AS_NEW: i32 = 2;
 
 /// `Some(None)` for continue-as-new; `None` for a status that ends nothing.
 fn ending(complete: &CompleteOrchestration) -> Option<Option<Ending>> {
@@ -223,7 +224,7 @@ fn perform(state: &mut State, instance: &mut Instance, step: &mut Step, kind: &A
         ActionKind::TerminateOrchestration(action) => terminate(state, action),
         ActionKind::SendEntityMessage(action) => {
             let Some(message) = &action.kind else { return Ok(()) };
-            let confirmed = asking::perform(state, instance, (step.listener, step.lock_way), message)?;
+            let confirmed = calls::perform(state, instance, (step.listener, step.lock_way), message)?;
             step.addition.push(&confirmation(state.at, step.id, confirmed));
             Ok(())
         }
@@ -232,7 +233,7 @@ fn perform(state: &mut State, instance: &mut Instance, step: &mut Step, kind: &A
 }
 
 fn schedule_task(state: &mut State, instance: &mut Instance, step: &mut Step, action: &ScheduleTask) {
-    let (at, id) = (Moment::from(state.at), step.id);
+    let (at, id) = (StoredTimestamp::from(state.at), step.id);
     step.addition.push_with(|out| encode::task_scheduled(out, at, id, action));
     state.open_activity(instance, step.listener, step.id, action);
 }
@@ -241,7 +242,7 @@ fn create_timer(state: &mut State, instance: &mut Instance, step: &mut Step, act
     if step.listener == Listener::Nobody {
         return;
     }
-    let due = action.fire_at.unwrap_or_else(|| Moment::from(state.at));
+    let due = action.fire_at.unwrap_or_else(|| StoredTimestamp::from(state.at));
     let created = TimerCreated { fire_at: Some(due) };
     step.addition.push(&confirmation(state.at, step.id, EventKind::TimerCreated(created)));
     state.arm_timer(instance, due, Some(step.id));

@@ -3,16 +3,17 @@
 //! The first result for an open task wins, from any epoch of the current lineage. Later results
 //! change nothing.
 
-use crate::event::{EventKind, TaskFailed, encode};
+use crate::event::{EventKind, FailureDetails, TaskFailed, encode};
 use crate::mutants;
-use crate::partition::apply::event;
 use crate::partition::apply::rewind::in_flight;
-use crate::partition::command::{CompleteActivities, CompleteActivity, Moment};
+use crate::partition::apply::{cancel_activity, event};
+use crate::partition::command::{CompleteActivities, CompleteActivity};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::rows::{Loaded, Needs};
+use crate::time::StoredTimestamp;
 
 /// The instance, its inbox and the activity.
 const USUAL_ROWS: usize = 3;
@@ -79,14 +80,15 @@ fn settle(state: &mut State, recorded: &mut Option<Recorded>, command: &Complete
         return stale;
     };
     match state.activity(instance, task)? {
+        Some(row) if row.awaits_silence => stale,
         Some(row) => {
             state.close_activity(instance, task, &row)?;
-            record(state, instance, row.task, command)?;
+            record(state, instance, row.task, command, cancel_activity::failure(&row))?;
             *changed = true;
             Ok(Reply::Done)
         }
         None if mutants::active(mutants::ACTIVITY_RESULT_RECORDED_TWICE) => {
-            record(state, instance, command.task, command)?;
+            record(state, instance, command.task, command, None)?;
             *changed = true;
             Ok(Reply::Done)
         }
@@ -105,11 +107,17 @@ fn write(state: &mut State, recorded: Option<Recorded>) -> Loaded<()> {
     Ok(())
 }
 
-fn record(state: &mut State, instance: &mut Instance, task: i32, command: &CompleteActivity) -> Loaded<()> {
+fn record(
+    state: &mut State,
+    instance: &mut Instance,
+    task: i32,
+    command: &CompleteActivity,
+    cancellation: Option<FailureDetails>,
+) -> Loaded<()> {
     let is_owners = command.site == state.meta.owner;
     let site = if is_owners { "" } else { command.site.as_str() };
-    let Some(mut failure) = command.failure.clone() else {
-        let (at, result) = (Moment::from(state.at), command.result.as_ref());
+    let Some(mut failure) = cancellation.or_else(|| command.failure.clone()) else {
+        let (at, result) = (StoredTimestamp::from(state.at), command.result.as_ref());
         let completed = |out: &mut Vec<u8>| encode::task_completed(out, at, task, result, site);
         return state.push_inbox_with(instance, Addressee::Execution, &completed);
     };

@@ -8,7 +8,7 @@ use crate::mutants;
 use crate::partition::apply::actions::{self, Outcome};
 use crate::partition::apply::lifecycle::{self, End};
 use crate::partition::apply::rewind::redelivery;
-use crate::partition::apply::{carried_events, continue_as_new, hold, terminate};
+use crate::partition::apply::{continue_as_new, hold, terminate};
 use crate::partition::command::{CompleteOrchestrationTurn, HOLDING_SINCE, QUIRKS_SINCE};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::recheck;
@@ -44,7 +44,10 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
     if was_pending {
         state.changed(&instance);
     }
-    let outcome = actions::perform_all(state, &mut instance, command, &mut addition)?;
+    let mut outcome = actions::perform_all(state, &mut instance, command, &mut addition)?;
+    if let (Outcome::ContinuesAsNew(complete), Some(carried)) = (&mut outcome, &command.carried) {
+        complete.carryover_events = carried.events(state, &instance, &addition)?;
+    }
     recheck::after_turn(state, &mut instance, command, &addition)?;
     conclude(state, instance, addition, outcome)?;
     Ok(Reply::Done)
@@ -61,6 +64,20 @@ fn is_current(state: &State, instance: &Instance, command: &CompleteOrchestratio
         && command.delivered <= instance.row.inbox.map_or(0, |inbox| inbox.length())
 }
 
+/// How many of the delivered inbox items the worker consumed.
+pub(super) fn consumed_items(
+    state: &State,
+    instance: &Instance,
+    command: &CompleteOrchestrationTurn,
+) -> Loaded<u32> {
+    // The worker counts `OrchestratorStarted` as its first event; the inbox does not hold it.
+    let processed = command.events_processed.map(|count| u32::try_from(count.saturating_sub(1)).unwrap_or(0));
+    match processed {
+        Some(events) => state.inbox_items_of(instance, events, command.delivered),
+        None => Ok(command.delivered),
+    }
+}
+
 /// Dequeues the events that the worker consumed, and records the turn.
 fn consume(
     state: &mut State,
@@ -68,12 +85,7 @@ fn consume(
     command: &CompleteOrchestrationTurn,
     answered: AnsweredTurn,
 ) -> Loaded<Addition> {
-    // The worker counts `OrchestratorStarted` as its first event; the inbox does not hold it.
-    let processed = command.events_processed.map(|count| u32::try_from(count.saturating_sub(1)).unwrap_or(0));
-    let consumed = match processed {
-        Some(events) => state.inbox_items_of(instance, events, command.delivered)?,
-        None => command.delivered,
-    };
+    let consumed = consumed_items(state, instance, command)?;
     let started_at = Timestamp::from(command.started_at);
     let mut addition = Addition::default();
     addition
@@ -132,10 +144,7 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
             state.append_history(&mut instance, addition)?;
             terminate::finish(state, &mut instance).map(|_| ())
         }
-        (Outcome::ContinuesAsNew(mut complete), None) => {
-            carried_events::sort(state, &instance, &addition, &mut complete.carryover_events)?;
-            continue_as_new::apply(state, instance, *complete)
-        }
+        (Outcome::ContinuesAsNew(complete), None) => continue_as_new::apply(state, instance, *complete),
         (Outcome::Ends(ending, complete), _) => {
             // Regardless of its own outcome, because the recursive termination was acknowledged.
             let recursive = terminating.unwrap_or(false);

@@ -5,13 +5,14 @@
 
 use crate::event::{CompleteOrchestration, EventKind, HistoryEvent};
 use crate::mutants;
-use crate::partition::apply::entities::asking;
+use crate::partition::apply::carried_events::CARRIED_SINCE;
+use crate::partition::apply::entities::calls;
 use crate::partition::apply::lifecycle;
 use crate::partition::apply::rewind::redelivery;
 use crate::partition::state::State;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
-use crate::partition::state::sweeps::{ChildrenFate, SweepRow};
+use crate::partition::state::sweeps::{ChildrenAction, SweepRow};
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
@@ -23,7 +24,7 @@ pub(super) fn apply(
     if mutants::active(mutants::EVENT_DROPPED_ON_CONTINUE_AS_NEW) {
         state.take_inbox(&mut instance, u32::MAX)?;
     }
-    asking::release_section(state, &mut instance)?;
+    calls::release_section(state, &mut instance)?;
     leave_old_execution(state, &mut instance);
     let task = state.next_task();
     let execution = task.execution(&instance.row.execution);
@@ -32,13 +33,14 @@ pub(super) fn apply(
         instance.row.version = complete.new_version.map(Into::into);
     }
     if !complete.tags.is_empty() {
-        instance.row.tags = complete.tags;
+        state.set_tags(&mut instance, complete.tags)?;
     }
     state.set_value(&mut instance, Value::Input, complete.result.clone())?;
     let started = lifecycle::execution_started(state, &instance, complete.result);
     let mut first = vec![(Addressee::Execution, started)];
     let carried = complete.carryover_events.into_iter().filter(is_carried);
     first.extend(carried.map(|event| (Addressee::Instance, event)));
+    instance.row.carries_events |= first.len() > 1 && state.cluster_version >= CARRIED_SINCE;
     state.push_inbox_front(&mut instance, &first)?;
     redelivery::finish(state, &mut instance)?;
     state.store(&mut instance)?;
@@ -62,7 +64,7 @@ fn leave_old_execution(state: &mut State, instance: &mut Instance) {
     let mut sweep = SweepRow { execution, history: true, ..SweepRow::default() };
     if has_children && !mutants::active(mutants::EARLIER_CHILDREN_FORGOTTEN) {
         sweep.family = state.family(instance);
-        sweep.set_children(ChildrenFate::Kept);
+        sweep.set_children(ChildrenAction::Kept);
     }
     state.leave_to_sweep(instance, sweep);
 }

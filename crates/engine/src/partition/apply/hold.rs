@@ -4,9 +4,11 @@
 //! ends the hold.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 
 use prost::Message as _;
 
+use crate::cluster_version::CLUSTER_VERSION;
 use crate::event::{Action, ActionKind, EventKind, HistoryEvent};
 use crate::limits::REWIND_BYTES_MAX;
 use crate::mutants;
@@ -22,6 +24,7 @@ use crate::rows::Loaded;
 
 /// The start of the year 9999. Dapr marks a wait without a timeout with a later timer, which replay may skip.
 const NEVER_SECONDS: i64 = 253_370_764_800;
+const ENDS_UNPROMPTED: &str = "the code ends where earlier code waited";
 
 /// Why the turn cannot come from the code that wrote the history, if there is evidence of that.
 pub(super) fn mismatch(
@@ -30,36 +33,97 @@ pub(super) fn mismatch(
     turn: &CompleteOrchestrationTurn,
 ) -> Loaded<Option<String>> {
     let check = turn.check.as_deref();
-    let (reported, end) = check.map_or((None, None), |it| (it.reported.as_deref(), it.end));
-    let has_patches = instance.row.is_patched && !turn.actions.iter().any(is_imposed_end);
-    let has_unique_ids = state.cluster_version >= QUIRKS_SINCE && check.is_some_and(|it| it.has_unique_ids);
-    if reported.is_none() && end.is_none() && !has_patches && !has_unique_ids {
+    let rules = Rules {
+        patches: instance.row.is_patched && !turn.actions.iter().any(is_imposed_end),
+        cluster_version: state.cluster_version,
+    };
+    let has_evidence = check.is_some_and(|it| it.reported.is_some() || it.end.is_some());
+    if !has_evidence && !rules.patches && !rules.has_unique_ids(turn) {
         return Ok(None);
     }
     let is_long = instance.row.history.is_some_and(|it| it.bytes() > REWIND_BYTES_MAX);
     let history = if is_long { Vec::new() } else { state.whole_history(instance)? };
-    let events = || history.iter().map(|(_, event)| event);
-    let failure = check.map_or("", |it| it.failure.as_str());
-    if has_patches && let Some(patch) = events().rev().find_map(patches).and_then(|it| missing(it, turn)) {
-        let cause = if failure.is_empty() { String::new() } else { format!(", and failed with {failure}") };
-        return Ok(Some(format!(
-            "the history has the patch \"{patch}\", but the code did not apply it{cause}"
-        )));
+    let is_delivered = |text: &str| delivered_failure(state, instance, turn.delivered, text);
+    rules.compare(&history.iter().map(|(_, event)| event), turn, is_delivered)
+}
+
+/// Why a turn without new events cannot come from the code that wrote `history`, if there is evidence of that.
+/// `recorded` is the status that the history ends with.
+pub fn replay_mismatch(
+    history: &[HistoryEvent],
+    recorded: StatusName,
+    turn: &CompleteOrchestrationTurn,
+) -> Option<String> {
+    let rules = Rules { patches: !turn.actions.iter().any(is_imposed_end), cluster_version: CLUSTER_VERSION };
+    let Ok(found) = rules.compare(&history.iter(), turn, |_| Ok::<_, Infallible>(false));
+    found.or_else(|| {
+        let end = turn.actions.iter().find_map(|action| {
+            let Some(ActionKind::CompleteOrchestration(end)) = &action.kind else { return None };
+            Some(end)
+        })?;
+        let earlier = if recorded == StatusName::Completed { "completed" } else { "waited" };
+        match &end.failure_details {
+            Some(it) if recorded != StatusName::Failed => Some(format!(
+                "the code fails where earlier code {earlier}, with {}: {}",
+                it.error_type, it.error_message
+            )),
+            Some(_) | None => (!recorded.is_terminal()).then(|| ENDS_UNPROMPTED.to_owned()),
+        }
+    })
+}
+
+/// The comparisons that apply to a turn, besides those that its gateway asks for.
+#[derive(Clone, Copy)]
+struct Rules {
+    /// The code must apply the patches of the previous turn.
+    patches: bool,
+    cluster_version: u32,
+}
+
+impl Rules {
+    fn has_unique_ids(self, turn: &CompleteOrchestrationTurn) -> bool {
+        self.cluster_version >= QUIRKS_SINCE && turn.check.as_ref().is_some_and(|it| it.has_unique_ids)
     }
-    if let Some(text) = reported
-        && !events().any(|event| failed_with(event, text))
-        && !delivered_failure(state, instance, turn.delivered, text)?
-    {
-        return Ok(Some(failure.to_owned()));
+
+    /// `is_delivered` tells whether one of the turn's new events is a failure with this text.
+    fn compare<'a, E>(
+        self,
+        history: &(impl DoubleEndedIterator<Item = &'a HistoryEvent> + Clone),
+        turn: &CompleteOrchestrationTurn,
+        is_delivered: impl FnOnce(&str) -> Result<bool, E>,
+    ) -> Result<Option<String>, E> {
+        let check = turn.check.as_deref();
+        let (reported, end) = check.map_or((None, None), |it| (it.reported.as_deref(), it.end));
+        let events = || history.clone();
+        let failure = check.map_or("", |it| it.failure.as_str());
+        if self.patches
+            && let Some(patch) = events().rev().find_map(patches).and_then(|it| missing(it, turn))
+        {
+            let cause =
+                if failure.is_empty() { String::new() } else { format!(", and failed with {failure}") };
+            return Ok(Some(format!(
+                "the history has the patch \"{patch}\", but the code did not apply it{cause}"
+            )));
+        }
+        if let Some(text) = reported
+            && !events().any(|event| failed_with(event, text))
+            && !is_delivered(text)?
+        {
+            return Ok(Some(failure.to_owned()));
+        }
+        if self.has_unique_ids(turn)
+            && let Some(id) = repeated_step(events(), &turn.actions)
+        {
+            return Ok(Some(format!(
+                "the code requested step {id} at another point than the history has it"
+            )));
+        }
+        let unreached = end.and_then(|end| events().find(|event| is_step(event) && event.event_id >= end));
+        Ok(unreached.map(|HistoryEvent { event_id, .. }| match failure {
+            "" => format!("the code finished before step {event_id} of the history"),
+            _ => format!("the code failed before step {event_id} of the history, with {failure}"),
+        }))
     }
-    if has_unique_ids && let Some(id) = repeated_step(events(), &turn.actions) {
-        return Ok(Some(format!("the code requested step {id} at another point than the history has it")));
-    }
-    let unreached = end.and_then(|end| events().find(|event| is_step(event) && event.event_id >= end));
-    Ok(unreached.map(|HistoryEvent { event_id, .. }| match failure {
-        "" => format!("the code finished before step {event_id} of the history"),
-        _ => format!("the code failed before step {event_id} of the history, with {failure}"),
-    }))
 }
 
 /// The id of a recorded step that the code requests as a new one.
@@ -76,8 +140,7 @@ pub(super) fn unprompted_end(instance: &Instance, turn: &CompleteOrchestrationTu
     let is_unprompted = instance.row.unconfirmed.is_some_and(|it| it.is_rechecking() && !it.may_end)
         && turn.quirks.is_some_and(|it| it.may_stop_silently)
         && turn.actions.iter().any(is_end);
-    is_unprompted
-        .then(|| "the code ends where earlier code waited; resume the instance to accept that".to_owned())
+    is_unprompted.then(|| format!("{ENDS_UNPROMPTED}; resume the instance to accept that"))
 }
 
 /// Discards the turn's result and records why.

@@ -5,10 +5,10 @@ use crate::event::{
     ParentInstanceInfo,
 };
 use crate::id::InstanceId;
-use crate::partition::apply::entities::asking;
+use crate::partition::apply::entities::calls;
 use crate::partition::apply::event;
 use crate::partition::apply::rewind::in_flight;
-use crate::partition::command::{ChildEnded, ForgetChild, MessageBody, Moment, Parent, RESET_SINCE};
+use crate::partition::command::{ChildEnded, ForgetChild, MessageBody, Parent, RESET_SINCE};
 use crate::partition::effect::Effect;
 use crate::partition::feed::Lifecycle;
 use crate::partition::recheck;
@@ -17,10 +17,11 @@ use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::{Instance, NewInstance};
 use crate::partition::state::status::{Ending, Status};
-use crate::partition::state::sweeps::{ChildrenFate, SweepRow};
+use crate::partition::state::sweeps::{ChildrenAction, SweepRow};
 use crate::partition::state::values::Value;
 use crate::payload;
 use crate::rows::Loaded;
+use crate::time::StoredTimestamp;
 
 /// The error type of a child that was terminated: it has no failure of its own.
 const TERMINATED: &str = "OrchestrationTerminated";
@@ -148,7 +149,7 @@ pub(super) fn end(
     state.list_finished(&instance.id, state.at, instance.status().shown());
     state.report_end(instance, ending, (output.as_deref(), failure.as_ref()))?;
     notify_parent(state, instance, ending, output, failure)?;
-    asking::release_section(state, instance)?;
+    calls::release_section(state, instance)?;
     leave_open_work(state, instance, recursive, reason);
     state.store(instance)?;
     state.changed(instance);
@@ -230,7 +231,7 @@ pub(super) fn terminate_children(
 fn sweep_of_children(state: &State, instance: &Instance, reason: Option<String>) -> Option<SweepRow> {
     let row = &instance.row;
     let mut sweep = SweepRow { execution: row.number, family: row.family, ..SweepRow::default() };
-    sweep.set_children(ChildrenFate::Terminated);
+    sweep.set_children(ChildrenAction::Terminated);
     sweep.reason = reason.filter(|_| state.cluster_version >= REASON_PASSED_SINCE);
     instance.has_children().then_some(sweep)
 }
@@ -267,8 +268,8 @@ pub(super) fn remove_for_parent(state: &mut State, instance: &Instance, reach: R
     let (execution, values, family) = (row.number, row.life, row.family);
     let mut sweep = SweepRow { execution, history: true, values, family, ..SweepRow::default() };
     match reach {
-        Reach::Children if instance.has_children() => sweep.set_children(ChildrenFate::Purged),
-        Reach::Inherited => sweep.set_children(ChildrenFate::Kept),
+        Reach::Children if instance.has_children() => sweep.set_children(ChildrenAction::Purged),
+        Reach::Inherited => sweep.set_children(ChildrenAction::Kept),
         Reach::Instance | Reach::Children => {}
     }
     state.leave_to_sweep(instance, sweep);
@@ -277,6 +278,6 @@ pub(super) fn remove_for_parent(state: &mut State, instance: &Instance, reach: R
 }
 
 /// The time of a scheduled start, if one was given.
-pub(super) fn start_time(moment: Option<Moment>) -> Option<crate::time::Timestamp> {
-    moment.map(crate::time::Timestamp::from)
+pub(super) fn start_time(stored: Option<StoredTimestamp>) -> Option<crate::time::Timestamp> {
+    stored.map(crate::time::Timestamp::from)
 }

@@ -5,7 +5,7 @@
 //! reason, until it is resumed.
 
 use crate::event::{EventKind, FailureDetails, TaskFailed};
-use crate::partition::apply::{event, terminate};
+use crate::partition::apply::{cancel_activity, event, terminate};
 use crate::partition::command::{ActivityKey, MarkStuck};
 use crate::partition::effect::Reply;
 use crate::partition::feed::Lifecycle;
@@ -46,7 +46,8 @@ fn fail_activity(
     let task = activity.task();
     let Some(row) = state.activity(&instance, task)? else { return detached(state, activity) };
     state.close_activity(&mut instance, task, &row)?;
-    let failure = FailureDetails::new(STUCK, reason.to_owned());
+    let failure =
+        cancel_activity::failure(&row).unwrap_or_else(|| FailureDetails::new(STUCK, reason.to_owned()));
     let failure_details = Some(failure);
     let failed = TaskFailed { task_scheduled_id: row.task, failure_details, site: String::new() };
     let failed = event(state.at, EventKind::TaskFailed(failed));

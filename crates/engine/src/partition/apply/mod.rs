@@ -5,14 +5,16 @@
 
 mod acknowledge_messages;
 mod actions;
-mod carried_events;
+pub(super) mod cancel_activity;
+pub(super) mod carried_events;
 mod complete_activity;
 mod complete_orchestration_turn;
 mod complete_turns;
 mod continue_as_new;
 mod entities;
+mod erase;
 mod fire_timers;
-mod hold;
+pub(super) mod hold;
 mod inherited_tags;
 mod lifecycle;
 mod mark_stuck;
@@ -27,13 +29,15 @@ mod suspend;
 mod sweep;
 mod terminate;
 
+pub(super) use receive_messages::receive as receive_message;
+
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::LogId;
 use crate::partition::command::{Command, RequestId};
 use crate::partition::effect::{Effect, Effects, Refusal, Reply};
 use crate::partition::state::payloads::Named;
 use crate::partition::state::{Outcome, State};
-use crate::partition::{collections, feed, import, recheck, schedules, singletons};
+use crate::partition::{callers, collections, feed, import, recheck, schedules, singletons, transfer};
 use crate::rows::{Loaded, WorkingSet};
 use crate::time::Timestamp;
 
@@ -60,7 +64,7 @@ pub(crate) fn run(
 }
 
 fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
-    let call = |request: &'a Option<RequestId>| Some((request.as_ref()?, command.fingerprint()));
+    let call = |request: &'a Option<RequestId>| (command, request.as_ref());
     match command {
         Command::StartOrchestration(c) => {
             client(state, call(&c.request), |s| start_orchestration::apply(s, c))
@@ -69,10 +73,14 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::Suspend(c) => client(state, call(&c.request), |s| suspend::apply(s, c)),
         Command::Resume(c) => client(state, call(&c.request), |s| suspend::apply_resume(s, c)),
         Command::Terminate(c) => client(state, call(&c.request), |s| terminate::apply(s, c)),
+        Command::CancelActivity(c) => client(state, call(&c.request), |s| cancel_activity::apply(s, c)),
         Command::Purge(c) => client(state, call(&c.request), |s| purge::apply(s, c)),
         Command::Restart(c) => client(state, call(&c.request), |s| restart::apply(s, c)),
         Command::Rewind(c) => client(state, call(&c.request), |s| rewind::apply(s, c)),
         Command::ResendEvents(c) => client(state, call(&c.request), |s| feed::apply::resend(s, c)),
+        Command::SignalEntity(c) if c.is_call => {
+            client(state, call(&c.request), |s| entities::requests::call(s, c, command.fingerprint()))
+        }
         Command::SignalEntity(c) => client(state, call(&c.request), |s| entities::requests::signal(s, c)),
         Command::DeleteEntity(c) => client(state, call(&c.request), |s| entities::delete::apply(s, c)),
         Command::ReleaseLock(c) => {
@@ -93,7 +101,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::ReceiveMessages(c) => receive_messages::apply(state, c),
         Command::AcknowledgeMessages(c) => acknowledge_messages::apply(state, c),
         Command::RaiseEpoch(c) => answer(state, |s| raise_epoch::apply(s, c)),
-        Command::Maintain(c) => answer(state, |s| super::maintenance::apply(s, c)),
+        Command::Maintain(c) => answer(state, |s| erase::maintain(s, c)),
         Command::FireTimers(_) => fire_timers::apply(state),
         Command::Sweep(c) => sweep::apply(state, c),
         Command::BackfillIndex(_) => state.backfill_index(),
@@ -103,8 +111,9 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::Transact(c) => client(state, call(&c.request), |s| collections::apply::transact(s, c)),
         Command::HoldSingleton(c) => client(state, call(&c.request), |s| singletons::hold(s, c)),
         Command::ImportInstance(c) => client(state, call(&c.request), |s| import::apply::import(s, c)),
+        Command::Install(c) => answer(state, |s| transfer::install::apply(s, c)),
         Command::ReportBackup(c) => answer(state, |s| feed::backup::report(s, c)),
-        Command::TellOfLease(c) => answer(state, |s| feed::lease::append_events(s, c)),
+        Command::AppendLeaseEvents(c) => answer(state, |s| feed::lease::append_events(s, c)),
         Command::ConfigureFeed(c) => answer(state, |s| feed::apply::configure(s, c)),
         Command::FireSchedule(c) => answer(state, |s| schedules::apply::fire(s, c)),
         Command::AcknowledgeFeed(c) => answer(state, |s| feed::apply::acknowledge(s, c)),
@@ -114,10 +123,15 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
 /// Executes a client request and replies. A retry gets the stored reply instead.
 fn client<'a>(
     state: &mut State<'a>,
-    call: Option<(&RequestId, Option<u64>)>,
+    (command, request): (&Command, Option<&RequestId>),
     act: impl FnOnce(&mut State<'a>) -> Loaded<Reply>,
 ) -> Loaded<()> {
-    let Some((request, fingerprint)) = call else { return answer(state, act) };
+    let act = |state: &mut State<'a>| {
+        let reply = act(state)?;
+        callers::record(state, command, &reply).map(|()| reply)
+    };
+    let Some(request) = request else { return answer(state, act) };
+    let fingerprint = command.fingerprint();
     let reply = match state.answered(request, fingerprint)? {
         Some(reply) => reply,
         None => {

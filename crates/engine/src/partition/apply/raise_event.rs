@@ -6,8 +6,8 @@
 use crate::event::{EventKind, EventRaised, HistoryEvent};
 use crate::limits;
 use crate::partition::StatusName;
-use crate::partition::apply::event;
-use crate::partition::command::{RESET_SINCE, RaiseEvent, Withheld};
+use crate::partition::apply::{event, start_orchestration};
+use crate::partition::command::{BufferedEvent, RESET_SINCE, RaiseEvent};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
@@ -17,7 +17,14 @@ use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 use crate::wire;
 
+/// Replies [`Reply::Started`] if the command created the instance.
 pub(super) fn apply(state: &mut State, command: &RaiseEvent) -> Loaded<Reply> {
+    let start = command.or_start.as_deref().map(|it| start_orchestration::apply(state, it)).transpose()?;
+    let reply = raise(state, command)?;
+    Ok(start.filter(|it| matches!(it, Reply::Started { .. })).unwrap_or(reply))
+}
+
+fn raise(state: &mut State, command: &RaiseEvent) -> Loaded<Reply> {
     let Some(mut instance) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
@@ -46,7 +53,7 @@ fn withhold(
     if is_dropped || !instance.row.has_value(Value::Redelivery) {
         return Ok(None);
     }
-    let (mut record, Some(event)) = (state.redelivery(instance)?, Withheld::of(raised)) else {
+    let (mut record, Some(event)) = (state.redelivery(instance)?, BufferedEvent::of(raised)) else {
         return Ok(None);
     };
     // A repeated child may need a response to its event before it can finish.

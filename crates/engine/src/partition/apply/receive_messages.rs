@@ -4,12 +4,11 @@
 //! position reached. Messages of another lineage are ignored without an acknowledgement. Before
 //! cluster version 5 they were parked and acknowledged.
 
-use crate::catalog::recovery::RECOVERY_SINCE;
 use crate::event::{
     EventKind, FailureDetails, SubOrchestrationInstanceCompleted, SubOrchestrationInstanceFailed,
 };
 use crate::id::{InstanceId, LogId, PartitionId};
-use crate::partition::apply::entities::{self, asking, locking};
+use crate::partition::apply::entities::{self, calls, locking};
 use crate::partition::apply::lifecycle::{self, Reach};
 use crate::partition::apply::rewind::redelivery;
 use crate::partition::apply::{event, raise_event, rewind, start_orchestration, terminate};
@@ -23,6 +22,7 @@ use crate::partition::state::dedup::{OrphanRow, ReceivedRow};
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::{Instance, NewInstance};
 use crate::partition::state::keys::TaskKey;
+use crate::recovery::RECOVERY_SINCE;
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
@@ -72,7 +72,7 @@ fn park(state: &mut State, command: &ReceiveMessages, sequence: u64, message: &M
     state.park(PartitionId(command.from), command.from_lineage, sequence, &row)
 }
 
-fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
+pub(in crate::partition) fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
     match body {
         MessageBody::StartChild(message) => start_child(state, message),
         MessageBody::ChildEnded(message) => child_ended(state, message),
@@ -86,9 +86,9 @@ fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
         MessageBody::RewindChild(message) => rewind::children::receive(state, message),
         MessageBody::ForwardEvents(message) => redelivery::forward(state, message),
         MessageBody::EntityOperation(message) => entities::receive(state, message),
-        MessageBody::EntityReplied(message) => asking::receive_reply(state, message),
+        MessageBody::EntityReplied(message) => calls::receive_reply(state, message),
         MessageBody::LockEntities(message) => locking::receive_request(state, message),
-        MessageBody::LocksGranted(message) => asking::receive_grant(state, message),
+        MessageBody::LocksGranted(message) => calls::receive_grant(state, message),
         MessageBody::UnlockEntity(message) => locking::receive_unlock(state, message),
         MessageBody::CancelLocks(message) => locking::receive_cancellation(state, message),
         MessageBody::StartDetached(message) => entities::start_detached(state, message),

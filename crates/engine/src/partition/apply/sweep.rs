@@ -11,7 +11,7 @@ use crate::partition::command::{ActivityKey, Command, MessageBody, PurgeInstance
 use crate::partition::effect::Effect;
 use crate::partition::state::activities::ActivityRow;
 use crate::partition::state::children::{ChildRow, ChildStatus};
-use crate::partition::state::sweeps::{ChildrenFate, SweepRow};
+use crate::partition::state::sweeps::{ChildrenAction, SweepRow};
 use crate::partition::state::timers::TimerRow;
 use crate::partition::state::{State, keys};
 use crate::rows::{Key, KeyBuilder, Loaded, Range, decode};
@@ -41,7 +41,7 @@ struct Page {
 
 /// True when nothing is left.
 fn sweep_all(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded<bool> {
-    if sweep.children() == ChildrenFate::Terminated && !terminate_children(state, sweep, page)? {
+    if sweep.children() == ChildrenAction::Terminated && !terminate_children(state, sweep, page)? {
         return Ok(false);
     }
     let mut tables = Vec::new();
@@ -51,7 +51,7 @@ fn sweep_all(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded
     }
     if sweep.history {
         tables.extend([(keys::CHILD, sweep.execution), (keys::HISTORY, sweep.execution)]);
-        if sweep.family != 0 && sweep.children() != ChildrenFate::Kept {
+        if sweep.family != 0 && sweep.children() != ChildrenAction::Kept {
             tables.push((keys::EARLIER_CHILD, sweep.family));
         }
     }
@@ -90,10 +90,10 @@ fn sweep_table(
             keys::CHILD | keys::EARLIER_CHILD => {
                 let row: ChildRow = decode(bytes);
                 match (sweep.children(), keys::task_of(key)) {
-                    (ChildrenFate::Purged, _) if row.standing() != ChildStatus::Removed => {
+                    (ChildrenAction::Purged, _) if row.standing() != ChildStatus::Removed => {
                         purge_child(state, &row)?
                     }
-                    (ChildrenFate::Kept, Some(task)) => state.keep_child(sweep.family, task, &row),
+                    (ChildrenAction::Kept, Some(task)) => state.keep_child(sweep.family, task, &row),
                     _ => {}
                 }
                 state.tx.remove(key.clone())?;
@@ -144,7 +144,7 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
     }
     sweep.after = Bytes::new();
     sweep.reason = None;
-    sweep.set_children(ChildrenFate::Left);
+    sweep.set_children(ChildrenAction::Left);
     Ok(true)
 }
 

@@ -12,8 +12,6 @@ pub use command::{Operation, Transact, Verb, Version};
 pub use rows::{Collection, Item, Kind};
 pub use view::{ItemScan, Read, ReadResult, Selection, Verdict, read};
 
-/// The first cluster version with collections.
-pub const COLLECTIONS_SINCE: u32 = 5;
 /// The singleton of a partition's active process. The control character keeps it apart from those that users name.
 pub const ACTIVE_PROCESS: &str = "\0active";
 

@@ -1,8 +1,8 @@
 //! The rows of collections: one summary each, and one row per dictionary entry or queue item.
 
 use super::Version;
-use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Row};
+use crate::time::StoredTimestamp;
 
 pub(crate) const COLLECTION: u8 = 0x5a;
 pub(crate) const ITEM: u8 = 0x5b;
@@ -37,7 +37,7 @@ pub struct Collection {
     pub version: Version,
     /// Log time of the last change.
     #[prost(message, required, tag = "6")]
-    pub modified: Moment,
+    pub modified: StoredTimestamp,
 }
 
 impl Row for Collection {}
@@ -56,7 +56,7 @@ pub struct Item {
     pub version: Version,
     /// Log time of that write.
     #[prost(message, required, tag = "4")]
-    pub modified: Moment,
+    pub modified: StoredTimestamp,
 }
 
 impl Row for Item {}
@@ -65,12 +65,20 @@ pub(super) fn collections(kind: Kind) -> KeyBuilder {
     KeyBuilder::table(COLLECTION).byte(u8::from(kind == Kind::Queue))
 }
 
-pub(super) fn collection_key(kind: Kind, name: &str) -> Key {
+pub(crate) fn collection_key(kind: Kind, name: &str) -> Key {
     collections(kind).text(name).key()
 }
 
-pub(super) fn items(kind: Kind, name: &str) -> KeyBuilder {
+pub(crate) fn items(kind: Kind, name: &str) -> KeyBuilder {
     KeyBuilder::table(ITEM).byte(u8::from(kind == Kind::Queue)).bounded_text(name)
+}
+
+/// The collection and the item that a key names.
+pub(crate) fn item_of(key: &Key) -> Option<(Kind, String, String)> {
+    let ([_, is_queue, length @ ..], rest) = key.as_bytes().split_first_chunk::<6>()?;
+    let (name, item) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+    let kind = if *is_queue == 0 { Kind::Dictionary } else { Kind::Queue };
+    Some((kind, str::from_utf8(name).ok()?.to_owned(), str::from_utf8(item).ok()?.to_owned()))
 }
 
 pub(super) fn entry_key(dictionary: &str, key: &str) -> Key {

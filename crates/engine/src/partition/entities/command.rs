@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, TraceContext};
 use crate::id::{EntityId, InstanceId};
-use crate::partition::command::{Moment, RequestId, TokenEpoch};
+use crate::partition::command::{RequestId, TokenEpoch};
+use crate::time::StoredTimestamp;
 
-/// Queues an entity operation without a reply.
+/// Queues a client's entity operation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SignalEntity {
     /// The entity id, already validated.
@@ -20,7 +21,16 @@ pub struct SignalEntity {
     /// The operation. If it has a scheduled time, it enters the mailbox then.
     #[prost(message, required, boxed, tag = "3")]
     pub event: Box<HistoryEvent>,
+    /// Keeps the result under `request`, whose counter must be 0, for [`super::view::call_result`]. From cluster version 7 on.
+    #[prost(bool, tag = "4")]
+    pub is_call: bool,
+    /// See [`crate::partition::callers`].
+    #[prost(string, tag = "15")]
+    pub caller: String,
 }
+
+/// The first cluster version with [`SignalEntity::is_call`] and [`crate::partition::command::RaiseEvent::or_start`].
+pub const REPLIES_SINCE: u32 = 7;
 
 /// Deletes an entity's state. Queued operations then find no state, or are discarded if the entity is stopped.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -309,7 +319,7 @@ pub struct StartDetached {
     pub input: Option<String>,
     /// The earliest time to run.
     #[prost(message, optional, tag = "6")]
-    pub scheduled_start: Option<Moment>,
+    pub scheduled_start: Option<StoredTimestamp>,
     /// W3C trace context.
     #[prost(message, optional, tag = "7")]
     pub trace: Option<TraceContext>,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::event::EventKind;
 use crate::id::EntityId;
 use crate::partition::command::Section;
-use crate::partition::invariants::{Everything, Violation, unless};
+use crate::partition::invariants::{PartitionRows, Violation, unless};
 use crate::partition::state::entities::mailbox::MailKind;
 use crate::partition::state::entities::{Entity, length};
 use crate::partition::state::instances::Instance;
@@ -15,7 +15,7 @@ use crate::partition::state::keys;
 use crate::partition::state::queue::{QueueChunk, QueueHead};
 use crate::rows::{Key, KeyBuilder, decode};
 
-impl Everything<'_> {
+impl PartitionRows<'_> {
     pub(crate) fn entities(&self) -> impl Iterator<Item = Entity> {
         self.table_rows(KeyBuilder::table(keys::ENTITY)).filter_map(|(key, bytes)| {
             let id = std::str::from_utf8(key.as_bytes().get(1..)?).ok()?;
@@ -31,7 +31,7 @@ impl Everything<'_> {
     }
 }
 
-pub(crate) fn entities_are_something(all: &Everything) -> Option<Violation> {
+pub(crate) fn entities_are_something(all: &PartitionRows) -> Option<Violation> {
     let entities: Vec<Entity> = all.entities().collect();
     let nothing = entities
         .iter()
@@ -45,12 +45,12 @@ pub(crate) fn entities_are_something(all: &Everything) -> Option<Violation> {
 }
 
 /// The key of an unexpected or missing row of the table.
-fn odd(all: &Everything, table: u8, expected: &BTreeSet<Key>) -> Option<Key> {
+fn odd(all: &PartitionRows, table: u8, expected: &BTreeSet<Key>) -> Option<Key> {
     let kept: BTreeSet<Key> = all.table_rows(KeyBuilder::table(table)).map(|(key, _)| key.clone()).collect();
     kept.symmetric_difference(expected).next().cloned()
 }
 
-pub(crate) fn mailbox_is_whole(all: &Everything) -> Option<Violation> {
+pub(crate) fn mailbox_is_whole(all: &PartitionRows) -> Option<Violation> {
     let mut expected = BTreeSet::new();
     let mut miscounted = None;
     for entity in all.entities() {
@@ -72,7 +72,7 @@ pub(crate) fn mailbox_is_whole(all: &Everything) -> Option<Violation> {
     })
 }
 
-pub(crate) fn locks_are_found(all: &Everything) -> Option<Violation> {
+pub(crate) fn locks_are_found(all: &PartitionRows) -> Option<Violation> {
     let locked = all.entities().filter(|one| one.row.lock.is_some());
     let expected: BTreeSet<Key> = locked.map(|one| keys::locked(&one.id)).collect();
     let odd_lock = odd(all, keys::LOCKED, &expected);
@@ -95,7 +95,7 @@ fn lock_request(mail: &MailKind, number: u64) -> Option<(&Section, Key)> {
     }
 }
 
-pub(crate) fn free_entities_are_taken(all: &Everything) -> Option<Violation> {
+pub(crate) fn free_entities_are_taken(all: &PartitionRows) -> Option<Violation> {
     let idle = all.entities().find(|one| {
         let row = &one.row;
         let free = row.lock.is_none() && length(row.ahead) == 0 && !row.advancing;
@@ -104,7 +104,7 @@ pub(crate) fn free_entities_are_taken(all: &Everything) -> Option<Violation> {
     unless(idle.is_none(), Violation::FreeEntitiesAreTaken, || format!("{:?}", idle.map(|one| one.id)))
 }
 
-pub(crate) fn entity_calls_are_counted(all: &Everything, instance: &Instance) -> Option<Violation> {
+pub(crate) fn entity_calls_are_counted(all: &PartitionRows, instance: &Instance) -> Option<Violation> {
     let mut open = 0_i64;
     for event in all.events(&instance.row) {
         if let Some(EventKind::EntityOperationCalled(_)) = event.kind {

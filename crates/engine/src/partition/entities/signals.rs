@@ -5,13 +5,11 @@
 use bytes::Bytes;
 
 use crate::event::EventKind;
-use crate::partition::command::Moment;
 use crate::partition::state::entities::scheduled::ScheduledRow;
 use crate::partition::state::keys;
 use crate::rows::{Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
+use crate::time::StoredTimestamp;
 
-/// First cluster version in which scheduled signals can be listed and an entity can be stopped.
-pub const STOP_SINCE: u32 = 6;
 const PAGE_ROWS: usize = 512;
 
 /// Selects a page.
@@ -47,7 +45,7 @@ pub struct ScheduledSignal {
     pub key: Bytes,
     /// When it enters the mailbox.
     #[prost(message, required, tag = "2")]
-    pub due: Moment,
+    pub due: StoredTimestamp,
     /// The operation's name.
     #[prost(string, tag = "3")]
     pub operation: String,

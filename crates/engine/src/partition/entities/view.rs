@@ -1,10 +1,11 @@
-//! Entity queries: the next batch, one entity, a page of entities, and lock holders.
+//! Entity queries: the next batch, one entity, a call's result, a page of entities, and lock holders.
 
 use bytes::Bytes;
 
 use crate::id::{EntityId, Epoch};
 use crate::limits;
-use crate::partition::command::Section;
+use crate::partition::callers::Request;
+use crate::partition::command::{OperationResult, RequestId, Section};
 use crate::partition::state::entities::locks::LockRequestRow;
 use crate::partition::state::entities::{Entity, EntityRow};
 use crate::partition::state::history::events_in_full;
@@ -12,6 +13,7 @@ use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
 use crate::partition::state::payloads::put_in_place;
 use crate::partition::state::queue::ScanControl;
+use crate::partition::state::requests::RequestRow;
 use crate::partition::state::values::ValueRow;
 use crate::payload::whole_bytes;
 use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
@@ -53,6 +55,8 @@ pub struct EntityView {
     pub stuck: Option<String>,
     /// Its signals to itself are discarded.
     pub is_stopped: bool,
+    /// The last signals and calls that had a credential, newest first.
+    pub requests: Vec<Request>,
 }
 
 /// A lock that is held.
@@ -157,6 +161,16 @@ pub fn entity(rows: &WorkingSet, id: &EntityId, with_state: bool) -> Result<Opti
     Ok(Some(EntityView { state, is_stopped, ..bare(entity) }))
 }
 
+/// The result of a client's call. `None` until the operation has run, and once its request has expired.
+pub fn call_result(rows: &WorkingSet, request: &RequestId) -> Result<Option<OperationResult>, Needs> {
+    let tx = Transaction::new(rows);
+    let Some(mut result) = tx.get::<RequestRow>(&keys::request(request))?.and_then(|row| row.result) else {
+        return Ok(None);
+    };
+    result.output.as_mut().map_or(Ok(()), |text| put_in_place(&tx, text))?;
+    Ok(Some(*result))
+}
+
 fn bare(entity: Entity) -> EntityView {
     let backlog = entity.backlog();
     let Entity { id, row } = entity;
@@ -170,6 +184,7 @@ fn bare(entity: Entity) -> EntityView {
         state: None,
         stuck: row.stuck,
         is_stopped: false,
+        requests: row.requests,
     }
 }
 

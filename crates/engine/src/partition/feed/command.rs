@@ -1,8 +1,8 @@
 //! Feed commands. Part of the log format: field numbers are never reused.
 
-use crate::catalog::LeaseCause;
-use crate::partition::command::{Moment, RequestId};
+use crate::partition::command::RequestId;
 use crate::partition::feed::Lifecycle;
+use crate::time::StoredTimestamp;
 
 /// Leader: sets retention and subscriptions. A new subscription starts at the end of the feed; an
 /// omitted one is deleted with its dead letters.
@@ -35,7 +35,7 @@ pub struct AcknowledgeFeed {
 
 /// Leader: appends new lease events to the feed, or sets the initial cursor.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct TellOfLease {
+pub struct AppendLeaseEvents {
     /// The expected lease cursor. On a mismatch the command has no effect.
     #[prost(message, optional, tag = "1")]
     pub after: Option<LeaseCursor>,
@@ -85,7 +85,7 @@ pub struct LeaseEvent {
     pub what: i32,
     /// The event's time; the entry's if absent.
     #[prost(message, optional, tag = "2")]
-    pub at: Option<Moment>,
+    pub at: Option<StoredTimestamp>,
     /// The epoch that the event started or occurred in.
     #[prost(uint64, tag = "3")]
     pub epoch: u64,
@@ -152,4 +152,29 @@ pub struct ReportBackup {
     /// Becomes the reason of the event.
     #[prost(string, tag = "3")]
     pub cause: String,
+}
+
+/// Why a lease moves, or moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum LeaseCause {
+    /// The hub was created.
+    Created = 0,
+    /// A caller handed the lease to the site.
+    HandOver = 1,
+    /// A caller took the lease over for the site.
+    TakeOver = 2,
+    /// A caller released the lease from its owner.
+    Release = 3,
+    /// The owner site was down.
+    Failover = 4,
+    /// The preferred site recovered.
+    FailBack = 5,
+    /// A caller aborted the move, returning the lease to its owner.
+    GivenUp = 6,
+    /// The move timed out, returning the lease to its owner.
+    Expired = 7,
+    /// The owner keeps the lease, with an epoch that every partition accepts. Used if the hub predates leases, or
+    /// partitions have a higher epoch than a restored catalog.
+    Renewed = 8,
 }

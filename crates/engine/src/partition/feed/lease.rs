@@ -5,12 +5,12 @@
 
 use crate::mutants;
 use crate::partition::effect::Reply;
-use crate::partition::feed::command::TellOfLease;
+use crate::partition::feed::command::AppendLeaseEvents;
 use crate::partition::feed::rows::EventRow;
 use crate::partition::state::State;
 use crate::rows::Loaded;
 
-pub(crate) fn append_events(state: &mut State, command: &TellOfLease) -> Loaded<Reply> {
+pub(crate) fn append_events(state: &mut State, command: &AppendLeaseEvents) -> Loaded<Reply> {
     let Some(head) = state.meta.feed.as_mut().filter(|head| head.is_on()) else {
         return Ok(Reply::Unchanged);
     };

@@ -2,7 +2,7 @@
 //!
 //! The entry that changes an instance also appends the event, atomically. Events are numbered
 //! without gaps and retained up to a limit. Each subscription has a cursor and dead letters.
-//! `node::events` delivers to the subscriptions in the settings.
+//! `node::events` delivers to the subscriptions of the hub and of the node.
 //!
 //! A feed costs nothing unless the hub enables it ([`command::ConfigureFeed`]).
 
@@ -16,6 +16,26 @@ mod state;
 mod view;
 
 pub use view::{DeadLetter, FeedStatus, LifecycleEvent, Subscription, dead_letters, events, standing};
+
+/// Where an event was before a resize moved it. It keeps the id that it had there.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Carried {
+    /// The id of the hub.
+    #[prost(uint32, tag = "1")]
+    pub hub: u32,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Its lineage.
+    #[prost(uint64, tag = "3")]
+    pub lineage: u64,
+    /// The event's number in its feed.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
+    /// The subscriptions that had yet to receive it.
+    #[prost(string, repeated, tag = "5")]
+    pub awaited_by: Vec<String>,
+}
 
 /// The kind of a feed event. Numbers are stored and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]

@@ -1,9 +1,9 @@
 //! Feed rows. Events are keyed by number, cursors by subscription name, and dead letters by both.
 
-use crate::partition::command::Moment;
-use crate::partition::feed::Lifecycle;
 use crate::partition::feed::command::{LeaseCursor, LeaseEvent};
+use crate::partition::feed::{Carried, Lifecycle};
 use crate::rows::{Key, KeyBuilder, Range, Row};
+use crate::time::StoredTimestamp;
 
 pub(crate) const EVENT: u8 = 0x40;
 pub(crate) const CURSOR: u8 = 0x41;
@@ -38,7 +38,7 @@ pub(crate) struct EventRow {
     #[prost(enumeration = "Lifecycle", tag = "1")]
     pub(crate) what: i32,
     #[prost(message, required, tag = "2")]
-    pub(crate) at: Moment,
+    pub(crate) at: StoredTimestamp,
     #[prost(string, tag = "3")]
     pub(crate) instance: String,
     #[prost(string, tag = "4")]
@@ -52,6 +52,9 @@ pub(crate) struct EventRow {
     /// Set for a lease event, which has no instance.
     #[prost(message, optional, tag = "8")]
     pub(crate) lease: Option<LeaseEvent>,
+    /// From cluster version 7.
+    #[prost(message, optional, boxed, tag = "9")]
+    pub(crate) carried: Option<Box<Carried>>,
 }
 
 impl Row for EventRow {}
@@ -83,7 +86,7 @@ pub(crate) struct DeadLetterRow {
     pub(crate) attempts: u32,
     /// When the last attempt failed.
     #[prost(message, required, tag = "4")]
-    pub(crate) at: Moment,
+    pub(crate) at: StoredTimestamp,
     /// Redelivery was requested.
     #[prost(bool, tag = "5")]
     pub(crate) again: bool,

@@ -35,11 +35,12 @@ impl State<'_> {
             version: row.version.as_deref().map(str::to_owned),
             reason: shortened(reason),
             lease: None,
+            carried: None,
         })
     }
 
     /// Numbers and appends an event, if the feed is enabled.
-    pub(super) fn append(&mut self, event: &EventRow) -> Loaded<()> {
+    pub(crate) fn append(&mut self, event: &EventRow) -> Loaded<()> {
         let Some(head) = self.meta.feed.as_mut().filter(|head| head.is_on()) else { return Ok(()) };
         head.last += 1;
         let number = head.last;

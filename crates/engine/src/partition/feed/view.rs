@@ -31,6 +31,8 @@ pub struct LifecycleEvent {
     pub reason: String,
     /// Set for a lease event, which has no instance.
     pub lease: Option<LeaseEvent>,
+    /// Set if a resize has moved it.
+    pub carried: Option<Box<super::Carried>>,
 }
 
 /// An event that could not be delivered.
@@ -90,6 +92,7 @@ fn shown(number: u64, row: EventRow) -> LifecycleEvent {
         version: row.version,
         reason: row.reason,
         lease: row.lease,
+        carried: row.carried,
     }
 }
 

@@ -12,11 +12,10 @@ use crate::partition::feed::Lifecycle;
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
 use crate::partition::state::children::ChildRow;
-use crate::partition::state::history::{Addition, Audience};
-use crate::partition::state::inbox::Addressee;
+use crate::partition::state::history::Addition;
 use crate::partition::state::instances::{Instance, NewInstance};
 use crate::partition::state::keys::TaskKey;
-use crate::partition::state::status::{Ending, StatusName};
+use crate::partition::state::status::StatusName;
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 use crate::time::Timestamp;
@@ -61,11 +60,10 @@ fn import_instance(
     let mut instance = create(state, &id, exported)?;
     let mut history = Addition::default();
     for recorded in &exported.history {
-        let audience = if recorded.is_hidden { Audience::People } else { Audience::All };
-        history.push_for(audience, &rewind::rebind(&instance, recorded.event.clone()));
+        history.push_for(recorded.audience(), &rewind::rebind(&instance, recorded.event.clone()));
     }
     link_children(state, &mut instance, &exported.children);
-    if let Some(ending) = StatusName::from_wire(exported.status).and_then(ending) {
+    if let Some(ending) = StatusName::from_wire(exported.status).and_then(StatusName::ending) {
         let at = exported.ended_at.map_or(state.at, Timestamp::from);
         instance.become_ended(ending, at);
         state.list_finished(&id, at, instance.status().shown());
@@ -80,15 +78,6 @@ fn import_instance(
     state.store(&mut instance)?;
     state.changed(&instance);
     Ok(Reply::Done)
-}
-
-fn ending(status: StatusName) -> Option<Ending> {
-    match status {
-        StatusName::Completed => Some(Ending::Completed),
-        StatusName::Failed => Some(Ending::Failed),
-        StatusName::Terminated => Some(Ending::Terminated),
-        StatusName::Pending | StatusName::Running | StatusName::Suspended => None,
-    }
 }
 
 fn create(state: &mut State, id: &InstanceId, exported: &ExportedInstance) -> Loaded<Instance> {
@@ -152,13 +141,8 @@ fn reopen(state: &mut State, instance: &mut Instance, exported: &ExportedInstanc
         state.arm_timer(instance, timer.due, Some(timer.id));
     }
     for waiting in &exported.inbox {
-        let addressee = match (waiting.is_hidden, waiting.outlives_execution) {
-            (true, _) => Addressee::Nobody,
-            (false, true) => Addressee::Instance,
-            (false, false) => Addressee::Execution,
-        };
         let event = rewind::rebind(instance, waiting.event.clone());
-        state.push_inbox(instance, addressee, &event)?;
+        state.push_inbox(instance, waiting.addressee(), &event)?;
     }
     instance.row.deferred_activities.clone_from(&exported.activities);
     Ok(())

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, OrchestrationTraceContext, TraceContext};
-use crate::partition::command::{Moment, Parent, Redelivery, RequestId};
+use crate::partition::command::{Parent, Redelivery, RequestId};
+use crate::partition::state::history::Audience;
+use crate::partition::state::inbox::Addressee;
+use crate::time::StoredTimestamp;
 
 /// Recreates an instance, or sets the state of an entity, from an export.
 ///
@@ -58,18 +61,18 @@ pub struct ExportedInstance {
     #[prost(message, optional, tag = "7")]
     pub(super) span: Option<OrchestrationTraceContext>,
     #[prost(message, optional, tag = "8")]
-    pub(super) created: Option<Moment>,
+    pub(super) created: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "9")]
-    pub(super) scheduled_start: Option<Moment>,
+    pub(super) scheduled_start: Option<StoredTimestamp>,
     /// Absent before the first turn.
     #[prost(message, optional, tag = "10")]
-    pub(super) last_turn_at: Option<Moment>,
+    pub(super) last_turn_at: Option<StoredTimestamp>,
     /// Wire number of the status at the time of the export.
     #[prost(int32, tag = "11")]
     pub status: i32,
     /// Completion time, from which retention counts. Without it, an ended instance gets the time of the import.
     #[prost(message, optional, tag = "12")]
-    pub ended_at: Option<Moment>,
+    pub ended_at: Option<StoredTimestamp>,
     #[prost(string, optional, tag = "13")]
     pub(super) input: Option<String>,
     #[prost(string, optional, tag = "14")]
@@ -102,23 +105,42 @@ pub struct ExportedInstance {
 #[derive(Clone, PartialEq, prost::Message)]
 #[expect(clippy::struct_excessive_bools, reason = "independent fields of a stored format")]
 pub struct ExportedEvent {
+    /// The event.
     #[prost(message, required, tag = "1")]
-    pub(super) event: HistoryEvent,
+    pub event: HistoryEvent,
     /// Workers do not receive it.
     #[prost(bool, tag = "2")]
-    pub(super) is_hidden: bool,
+    pub is_hidden: bool,
     /// It stays in the inbox across continue-as-new.
     #[prost(bool, tag = "3")]
-    pub(super) outlives_execution: bool,
+    pub outlives_execution: bool,
+}
+
+impl ExportedEvent {
+    /// Who sees it in the history.
+    pub(crate) fn audience(&self) -> Audience {
+        if self.is_hidden { Audience::People } else { Audience::All }
+    }
+
+    /// Whom it waits for in the inbox.
+    pub(crate) fn addressee(&self) -> Addressee {
+        match (self.is_hidden, self.outlives_execution) {
+            (true, _) => Addressee::Nobody,
+            (false, true) => Addressee::Instance,
+            (false, false) => Addressee::Execution,
+        }
+    }
 }
 
 /// A durable timer.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ExportedTimer {
+    /// The creating action's id.
     #[prost(int32, tag = "1")]
-    pub(super) id: i32,
+    pub id: i32,
+    /// When it fires.
     #[prost(message, required, tag = "2")]
-    pub(super) due: Moment,
+    pub due: StoredTimestamp,
 }
 
 /// The link from a parent to a sub-orchestration.

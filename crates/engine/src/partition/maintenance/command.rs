@@ -1,8 +1,10 @@
 //! Log format of maintenance commands. Field numbers are never reused.
 
+use super::BackupConfig;
 use super::{PeerRecovered, RecoverLineage, ResolveParked};
-use crate::catalog::backup::BackupConfig;
-use crate::partition::command::{Command, Moment};
+use crate::partition::command::Command;
+use crate::partition::erasure::Erase;
+use crate::time::StoredTimestamp;
 
 /// A command that a frozen partition accepts too. Every operation is safe to repeat.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -11,7 +13,7 @@ pub struct Maintain {
     #[prost(fixed64, optional, tag = "1")]
     pub digest: Option<u64>,
     /// Absent if a later version wrote the entry.
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 100, 101, 102")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 100, 101, 102")]
     pub operation: Option<Operation>,
 }
 
@@ -36,6 +38,12 @@ pub enum Operation {
     /// Starts a new lineage. Applied to staged tables only, never proposed.
     #[prost(message, tag = "7")]
     Adopt(AdoptLineage),
+    /// Ends the freeze of an import or a resize. From cluster version 7 on.
+    #[prost(message, tag = "8")]
+    Retire(Retire),
+    /// Starts or continues an erasure. From cluster version 7 on.
+    #[prost(message, tag = "9")]
+    Erase(Erase),
     /// Starts a new lineage for this partition alone. Applied to staged tables only, never proposed.
     #[prost(message, tag = "100")]
     Recover(RecoverLineage),
@@ -51,6 +59,17 @@ impl From<Operation> for Command {
     fn from(operation: Operation) -> Self {
         Self::Maintain(Maintain { digest: None, operation: Some(operation) })
     }
+}
+
+/// Clears a freeze reason, and ignores it from then on: the job that sets it may have a command in flight.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Retire {
+    /// The reason.
+    #[prost(string, tag = "1")]
+    pub reason: String,
+    /// A reason to set in its place, or empty.
+    #[prost(string, tag = "2")]
+    pub successor: String,
 }
 
 /// Marks a point in the log: once this entry is restorable, so is everything acknowledged before it.
@@ -92,7 +111,7 @@ pub struct ArchiveProgress {
     pub run: u64,
     /// Log time at `upto`.
     #[prost(message, required, tag = "4")]
-    pub at: Moment,
+    pub at: StoredTimestamp,
     /// By partition: the highest index there on which an entry up to `upto` may depend.
     #[prost(uint64, repeated, tag = "5")]
     pub depends: Vec<u64>,
@@ -101,7 +120,7 @@ pub struct ArchiveProgress {
     pub snapshot: u64,
     /// Log time when that snapshot was complete.
     #[prost(message, required, tag = "7")]
-    pub snapshot_at: Moment,
+    pub snapshot_at: StoredTimestamp,
     /// Uncompressed size of that snapshot.
     #[prost(uint64, tag = "8")]
     pub snapshot_bytes: u64,
@@ -113,7 +132,7 @@ pub struct ArchiveProgress {
     pub gaps: u64,
     /// Set while the current run has no snapshot: writes since this time cannot be restored.
     #[prost(message, optional, tag = "11")]
-    pub exposed_since: Option<Moment>,
+    pub exposed_since: Option<StoredTimestamp>,
     /// Why uploads fail; empty while they succeed.
     #[prost(string, tag = "12")]
     pub error: String,
@@ -140,10 +159,10 @@ impl ArchiveProgress {
 pub struct ClockSkew {
     /// Log time.
     #[prost(message, required, tag = "1")]
-    pub log: Moment,
+    pub log: StoredTimestamp,
     /// The clock at the same moment.
     #[prost(message, required, tag = "2")]
-    pub clock: Moment,
+    pub clock: StoredTimestamp,
 }
 
 impl ClockSkew {

@@ -2,20 +2,19 @@
 
 use super::{Maintain, Operation};
 use crate::id::PartitionId;
-use crate::partition::command::Moment;
 use crate::partition::state::dedup::ReceivedRow;
 use crate::partition::state::keys;
 use crate::partition::state::outbox::OutboxCursor;
 use crate::partition::state::timers::DueRow;
 use crate::rows::{Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// The few fields of an encoded [`Entry`](crate::partition::command::Entry) that archiving needs. Decoding skips the rest.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct EntryHeader {
     /// Absent in Raft's own entries.
     #[prost(message, optional, tag = "1")]
-    pub at: Option<Moment>,
+    pub at: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "50")]
     received: Option<Author>,
     #[prost(message, optional, tag = "51")]

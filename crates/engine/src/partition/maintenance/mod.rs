@@ -5,16 +5,17 @@
 
 mod channels;
 mod command;
+mod config;
 mod inspect;
 mod parked;
 
 pub use channels::{ChannelRepair, Cursors, PeerRecovered, RecoverLineage, Sequences, cursors, peer_lineage};
-pub use command::{AdoptLineage, ArchiveProgress, Barrier, ClockSkew, Maintain, Operation};
+pub use command::{AdoptLineage, ArchiveProgress, Barrier, ClockSkew, Maintain, Operation, Retire};
+pub use config::{BackupConfig, LinkConfig};
 pub use inspect::{Channel, EntryHeader, OverdueTimer, channel, is_in_digest, overdue_timers};
 pub(crate) use parked::{PARKED, ParkedRow};
 pub use parked::{ParkedId, ParkedMessage, ResolveParked, parked_messages};
 
-use crate::catalog::backup::BackupConfig;
 use crate::id::PartitionId;
 use crate::partition::effect::Reply;
 use crate::partition::state::meta::MetaRow;
@@ -29,6 +30,10 @@ pub const FROZEN_MANUALLY: &str = "manual";
 pub const FROZEN_DELETING: &str = "deleting";
 /// Freeze reason of a restored hub that has not run yet.
 pub const FROZEN_RESTORED: &str = "restored";
+/// Freeze reason of a hub that an import or a resize is filling. Only that job clears it.
+pub const FROZEN_INCOMING: &str = "incoming";
+/// Freeze reason of an imported hub that has not run yet.
+pub const FROZEN_IMPORTED: &str = "imported";
 /// Freeze reason of a hub that has lost its register.
 pub const FROZEN_SUPERSEDED: &str = "superseded";
 /// Freeze reason of such a hub once it has taken the register back, until the previous owner must have stopped.
@@ -65,6 +70,12 @@ pub struct Maintenance {
     /// An archive that holds an earlier lineage. A configuration that names it disables backup.
     #[prost(string, tag = "100")]
     pub closed_archive: String,
+    /// The reason of the last [`Retire`].
+    #[prost(string, tag = "6")]
+    pub retired: String,
+    /// Index of the last step of an erasure. Earlier entries and table files may hold what it has removed.
+    #[prost(uint64, tag = "7")]
+    pub erased: u64,
 }
 
 impl Row for Maintenance {}
@@ -89,8 +100,17 @@ impl Maintenance {
     pub fn apply(&mut self, operation: &Operation, index: u64) -> bool {
         let has = |reason| self.freezes.contains(reason);
         match operation {
-            Operation::Freeze(reason) if !has(reason) => self.freezes.push(reason.clone()),
+            Operation::Freeze(reason)
+                if !has(reason) && (self.retired.is_empty() || self.retired != *reason) =>
+            {
+                self.freezes.push(reason.clone())
+            }
             Operation::Thaw(reason) if has(reason) => self.freezes.retain(|other| other != reason),
+            Operation::Retire(Retire { reason, successor }) if self.retired != *reason => {
+                self.freezes.retain(|other| other != reason && other != successor);
+                self.freezes.extend((!successor.is_empty()).then(|| successor.clone()));
+                self.retired.clone_from(reason);
+            }
             Operation::Configure(config) if config.generation > self.config.generation => {
                 if (&config.url, &config.archive) != (&self.config.url, &self.config.archive) {
                     let upto = index.saturating_sub(1);
@@ -117,6 +137,7 @@ impl Maintenance {
                     self.snapshot_wanted = index;
                 }
             }
+            Operation::Erase(_) => self.erased = index,
             // A restored partition must never write to the archive that it came from.
             Operation::Adopt(_) => {
                 *self = Self { freezes: vec![FROZEN_RESTORED.to_owned()], ..Self::default() }
@@ -131,6 +152,7 @@ impl Maintenance {
             | Operation::ResolveParked(_)
             | Operation::Freeze(_)
             | Operation::Thaw(_)
+            | Operation::Retire(_)
             | Operation::Configure(_)
             | Operation::Progress(_) => {
                 return false;
@@ -140,7 +162,7 @@ impl Maintenance {
     }
 }
 
-fn key() -> Key {
+pub(super) fn key() -> Key {
     KeyBuilder::table(MAINTENANCE).key()
 }
 

@@ -23,9 +23,9 @@ pub struct ParkedId {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ParkedRow {
     #[prost(message, required, tag = "1")]
-    id: ParkedId,
+    pub(crate) id: ParkedId,
     #[prost(message, required, tag = "2")]
-    message: Message,
+    pub(crate) message: Message,
 }
 
 impl Row for ParkedRow {}

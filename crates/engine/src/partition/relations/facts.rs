@@ -84,7 +84,8 @@ impl Fact {
     }
 
     fn of_call(operation: &HistoryEvent) -> Option<Self> {
-        caller_of(operation).map(|it| Self::new(Side::PendingCall, (&it.instance, &it.execution), "", ""))
+        let caller = caller_of(operation).filter(|it| it.client_request().is_none());
+        caller.map(|it| Self::new(Side::PendingCall, (&it.instance, &it.execution), "", ""))
     }
 }
 

@@ -12,7 +12,7 @@ pub use facts::{Fact, FactsPage, facts};
 
 /// What is missing from a relation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Breakage {
+pub enum DanglingReference {
     /// The instance waits for a child that is not running and whose result is not in flight.
     LostChild,
     /// A child runs, but the instance has no record of starting it.
@@ -31,7 +31,7 @@ pub enum Breakage {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Broken {
     /// What is missing.
-    pub kind: Breakage,
+    pub kind: DanglingReference,
     /// The remaining side.
     pub fact: Fact,
 }
@@ -54,21 +54,21 @@ pub fn broken(mut facts: Vec<Fact>) -> BTreeSet<Broken> {
         let lacks_entity = |side| count(fact, side, &fact.step, Some(&fact.other)) == 0;
         let (kind, is_broken) = match fact.side() {
             Side::StartedChild => (
-                Breakage::LostChild,
+                DanglingReference::LostChild,
                 count(fact, Side::AwaitsChildren, "", None) > 0
                     && lacks(&[Side::RunningChild, Side::ChildMessage]),
             ),
-            Side::RunningChild => (Breakage::LostParent, lacks(&[Side::StartedChild])),
-            Side::HoldsLock => (Breakage::LostLock, lacks_entity(Side::Locked)),
-            Side::AwaitsLocks => (Breakage::LostLockRequest, lacks(&[Side::PendingLock])),
+            Side::RunningChild => (DanglingReference::LostParent, lacks(&[Side::StartedChild])),
+            Side::HoldsLock => (DanglingReference::LostLock, lacks_entity(Side::Locked)),
+            Side::AwaitsLocks => (DanglingReference::LostLockRequest, lacks(&[Side::PendingLock])),
             Side::Locked => (
-                Breakage::OrphanedLock,
+                DanglingReference::OrphanedLock,
                 lacks_entity(Side::HoldsLock)
                     && lacks_entity(Side::PendingUnlock)
                     && lacks(&[Side::AwaitsLocks]),
             ),
             Side::AwaitsCalls => {
-                (Breakage::LostCall, count(fact, Side::PendingCall, "", None) < fact.calls as usize)
+                (DanglingReference::LostCall, count(fact, Side::PendingCall, "", None) < fact.calls as usize)
             }
             Side::AwaitsChildren
             | Side::ChildMessage
@@ -88,7 +88,7 @@ mod tests {
     use super::Side::*;
     use super::*;
 
-    fn kinds(sides: &[(Side, &str, &str)]) -> Vec<Breakage> {
+    fn kinds(sides: &[(Side, &str, &str)]) -> Vec<DanglingReference> {
         let fact = |(side, step, other): &(Side, &str, &str)| Fact {
             calls: 2,
             ..Fact::new(*side, ("i", "e"), step, other)
@@ -99,13 +99,13 @@ mod tests {
     #[test]
     fn a_child_is_lost_only_if_its_parent_waits_and_no_message_is_in_flight() {
         let (waits, started) = ((AwaitsChildren, "", ""), (StartedChild, "1", "c"));
-        assert_eq!(kinds(&[waits, started]), [Breakage::LostChild]);
+        assert_eq!(kinds(&[waits, started]), [DanglingReference::LostChild]);
         assert_eq!(kinds(&[started]), []);
         assert_eq!(kinds(&[waits, started, (ChildMessage, "1", "")]), []);
         assert_eq!(kinds(&[waits, started, (RunningChild, "1", "c")]), []);
         assert_eq!(
             kinds(&[waits, started, (RunningChild, "2", "c")]),
-            [Breakage::LostChild, Breakage::LostParent]
+            [DanglingReference::LostChild, DanglingReference::LostParent]
         );
     }
 
@@ -113,11 +113,14 @@ mod tests {
     fn locks_are_matched_per_entity_and_calls_by_number() {
         let (a, b) = ((Locked, "s", "@a@"), (Locked, "s", "@b@"));
         assert_eq!(kinds(&[a, (HoldsLock, "s", "@a@"), b, (PendingUnlock, "s", "@b@")]), []);
-        assert_eq!(kinds(&[b, (HoldsLock, "s", "@a@")]), [Breakage::LostLock, Breakage::OrphanedLock]);
-        assert_eq!(kinds(&[a, (AwaitsLocks, "s", "")]), [Breakage::LostLockRequest]);
+        assert_eq!(
+            kinds(&[b, (HoldsLock, "s", "@a@")]),
+            [DanglingReference::LostLock, DanglingReference::OrphanedLock]
+        );
+        assert_eq!(kinds(&[a, (AwaitsLocks, "s", "")]), [DanglingReference::LostLockRequest]);
         assert_eq!(kinds(&[a, (AwaitsLocks, "s", ""), (PendingLock, "s", "")]), []);
         let (waits, call) = ((AwaitsCalls, "3", ""), (PendingCall, "", ""));
-        assert_eq!(kinds(&[waits, call]), [Breakage::LostCall]);
+        assert_eq!(kinds(&[waits, call]), [DanglingReference::LostCall]);
         assert_eq!(kinds(&[waits, call, call]), []);
     }
 }

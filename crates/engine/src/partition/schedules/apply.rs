@@ -6,14 +6,14 @@
 use prost::Message as _;
 
 use crate::id::{InstanceId, fnv1a64};
-use crate::partition::command::{MessageBody, Moment, StartDetached};
+use crate::partition::command::{MessageBody, StartDetached};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::schedules::command::{Change, ChangeSchedule, FireSchedule, PutSchedule, Run, Spec};
 use crate::partition::schedules::rows::{self, DueRow, ScheduleRow};
 use crate::partition::schedules::view::just_after;
 use crate::partition::state::State;
 use crate::rows::Loaded;
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 use crate::{limits, mutants};
 
 /// The first cluster version in which an update cannot undo a concurrent update or tick.
@@ -101,6 +101,15 @@ pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Repl
     Ok(Reply::Done)
 }
 
+/// Writes or removes a schedule of another hub. Returns whether one of that name existed.
+pub(crate) fn install(state: &mut State, name: &str, row: Option<&ScheduleRow>) -> Loaded<bool> {
+    let known: Option<ScheduleRow> = state.tx.get(&rows::schedule(name))?;
+    let row = row.map(|row| ScheduleRow { generation: state.id.index, ..row.clone() });
+    state.meta.schedules = state.meta.schedules + u64::from(row.is_some()) - u64::from(known.is_some());
+    store(state, name, known.as_ref().and_then(|it| it.next), row.as_ref())?;
+    Ok(known.is_some())
+}
+
 pub(crate) fn fire(state: &mut State, command: &FireSchedule) -> Loaded<Reply> {
     let known = state.tx.get::<ScheduleRow>(&rows::schedule(&command.name))?;
     let is_next =
@@ -138,17 +147,17 @@ fn is_due(command: &FireSchedule, at: Timestamp) -> bool {
 
 /// The proposed next tick, unless it has already fired. Its successor is unknown here; see
 /// [`super::ScheduleView::is_next_unknown`].
-fn behind(next: Moment, last: Option<Moment>) -> Moment {
+fn behind(next: StoredTimestamp, last: Option<StoredTimestamp>) -> StoredTimestamp {
     last.filter(|last| !is_later(Some(next), Some(*last))).map_or(next, |last| just_after(last.into()).into())
 }
 
-fn is_later(later: Option<Moment>, than: Option<Moment>) -> bool {
+fn is_later(later: Option<StoredTimestamp>, than: Option<StoredTimestamp>) -> bool {
     later.map(Timestamp::from) > than.map(Timestamp::from)
 }
 
 /// Sends a run's start to its instance's partition. The run does not begin before its tick by that partition's clock
 /// either.
-fn start(state: &mut State, row: &mut ScheduleRow, run: &Run, tick: Option<Moment>) -> Loaded<()> {
+fn start(state: &mut State, row: &mut ScheduleRow, run: &Run, tick: Option<StoredTimestamp>) -> Loaded<()> {
     let Ok(target) = InstanceId::parse(&run.instance) else { return Ok(()) };
     row.started += 1;
     row.last_instance.clone_from(&run.instance);
@@ -168,7 +177,12 @@ fn start(state: &mut State, row: &mut ScheduleRow, run: &Run, tick: Option<Momen
 }
 
 /// Writes or removes a schedule. `before` is its current tick in the due-time index.
-fn store(state: &mut State, name: &str, before: Option<Moment>, row: Option<&ScheduleRow>) -> Loaded<()> {
+fn store(
+    state: &mut State,
+    name: &str,
+    before: Option<StoredTimestamp>,
+    row: Option<&ScheduleRow>,
+) -> Loaded<()> {
     let key = rows::schedule(name);
     let next = row.and_then(|row| row.next);
     let due = before.into_iter().chain(next).map(|at| rows::due(at, name));

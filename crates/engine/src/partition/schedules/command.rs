@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::partition::command::{Moment, RequestId};
+use crate::partition::command::RequestId;
+use crate::time::StoredTimestamp;
 
 /// What to start, and when.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -30,10 +31,10 @@ pub struct Spec {
     pub every: Option<u64>,
     /// Inclusive lower bound of ticks.
     #[prost(message, optional, tag = "8")]
-    pub start_at: Option<Moment>,
+    pub start_at: Option<StoredTimestamp>,
     /// Exclusive upper bound of ticks.
     #[prost(message, optional, tag = "9")]
-    pub end_at: Option<Moment>,
+    pub end_at: Option<StoredTimestamp>,
     /// The policy for missed ticks.
     #[prost(enumeration = "CatchUp", tag = "10")]
     pub catch_up: i32,
@@ -83,7 +84,7 @@ pub struct PutSchedule {
     pub spec: Option<Box<Spec>>,
     /// Its first tick; absent where there is none.
     #[prost(message, optional, tag = "4")]
-    pub next: Option<Moment>,
+    pub next: Option<StoredTimestamp>,
     /// If set, the schedule must not exist; otherwise it must.
     #[prost(bool, tag = "5")]
     pub create: bool,
@@ -140,7 +141,7 @@ pub struct PauseSchedule {
 pub struct ResumeSchedule {
     /// The first tick after resuming.
     #[prost(message, optional, tag = "1")]
-    pub next: Option<Moment>,
+    pub next: Option<StoredTimestamp>,
     /// The generation that `next` was computed from. The command is refused if it has changed.
     #[prost(uint64, optional, tag = "2")]
     pub generation: Option<u64>,
@@ -155,7 +156,7 @@ pub struct DeleteSchedule {}
 pub struct Run {
     /// The run's tick, or the request time of a trigger.
     #[prost(message, required, tag = "1")]
-    pub tick: Moment,
+    pub tick: StoredTimestamp,
     /// The instance's id, made of the schedule's name and the tick.
     #[prost(string, tag = "2")]
     pub instance: String,
@@ -175,7 +176,7 @@ pub struct FireSchedule {
     pub generation: u64,
     /// The due tick, as stored in the row.
     #[prost(message, required, tag = "3")]
-    pub tick: Moment,
+    pub tick: StoredTimestamp,
     /// The run to start, for this tick or a later one that is also due.
     #[prost(message, optional, tag = "4")]
     pub run: Option<Run>,
@@ -184,5 +185,5 @@ pub struct FireSchedule {
     pub skipped: u32,
     /// The next tick; absent where there is none.
     #[prost(message, optional, tag = "6")]
-    pub next: Option<Moment>,
+    pub next: Option<StoredTimestamp>,
 }

@@ -1,8 +1,8 @@
 //! Schedule rows, keyed by name and indexed by due time.
 
-use crate::partition::command::Moment;
 use crate::partition::schedules::command::Spec;
 use crate::rows::{Key, KeyBuilder, Row};
+use crate::time::StoredTimestamp;
 
 pub(crate) const SCHEDULE: u8 = 0x48;
 pub(crate) const DUE: u8 = 0x49;
@@ -20,10 +20,10 @@ pub(crate) struct ScheduleRow {
     pub(crate) paused: Option<String>,
     /// The next tick. Invariant: later than `last`; absent while paused.
     #[prost(message, optional, tag = "4")]
-    pub(crate) next: Option<Moment>,
+    pub(crate) next: Option<StoredTimestamp>,
     /// The last tick that was run.
     #[prost(message, optional, tag = "5")]
-    pub(crate) last: Option<Moment>,
+    pub(crate) last: Option<StoredTimestamp>,
     #[prost(string, tag = "6")]
     pub(crate) last_instance: String,
     #[prost(uint64, tag = "7")]
@@ -31,17 +31,17 @@ pub(crate) struct ScheduleRow {
     #[prost(uint64, tag = "8")]
     pub(crate) skipped: u64,
     #[prost(message, optional, tag = "9")]
-    pub(crate) created: Option<Moment>,
+    pub(crate) created: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "10")]
-    pub(crate) updated: Option<Moment>,
+    pub(crate) updated: Option<StoredTimestamp>,
     /// The entry's time when `last` was run. Invariant: not before `last`.
     #[prost(message, optional, tag = "11")]
-    pub(crate) fired: Option<Moment>,
+    pub(crate) fired: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "12")]
-    pub(crate) behind_at: Option<Moment>,
+    pub(crate) behind_at: Option<StoredTimestamp>,
     /// Log time of the last manual trigger.
     #[prost(message, optional, tag = "13")]
-    pub(crate) triggered: Option<Moment>,
+    pub(crate) triggered: Option<StoredTimestamp>,
 }
 
 impl Row for ScheduleRow {}
@@ -59,7 +59,7 @@ pub(crate) fn schedule(name: &str) -> Key {
     KeyBuilder::table(SCHEDULE).text(name).key()
 }
 
-pub(crate) fn due(at: Moment, name: &str) -> Key {
+pub(crate) fn due(at: StoredTimestamp, name: &str) -> Key {
     KeyBuilder::table(DUE).time(at.into()).text(name).key()
 }
 

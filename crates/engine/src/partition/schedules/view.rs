@@ -3,7 +3,6 @@
 use std::ops;
 
 use crate::id::InstanceId;
-use crate::partition::command::Moment;
 use crate::partition::schedules::command::Spec;
 use crate::partition::schedules::rows::{self, DUE, DueRow, SCHEDULE, ScheduleRow};
 use crate::partition::state::keys;
@@ -11,7 +10,7 @@ use crate::partition::state::meta::MetaRow;
 use crate::partition::state::outbox::OutboxCursor;
 use crate::partition::state::payloads::put_in_place;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// A schedule's current state.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,7 +56,7 @@ fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleV
 }
 
 fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
-    let time = |moment: Option<Moment>| moment.map(Timestamp::from);
+    let time = |stored: Option<StoredTimestamp>| stored.map(Timestamp::from);
     ScheduleView {
         name: name.to_owned(),
         generation: row.generation,

@@ -40,8 +40,13 @@ impl Cause {
         } else {
             return None;
         };
-        let pattern = pattern(&start(message), view.instance.as_str());
+        let pattern = Self::pattern_of(message, view.instance.as_str());
         Some(Self { state, name: view.name.clone(), error_type: start(error_type), pattern })
+    }
+
+    /// What [`Self::pattern`] would be for this message about an instance.
+    pub fn pattern_of(message: &str, instance: &str) -> String {
+        pattern(&start(message), instance)
     }
 
     /// Equal for equal causes.

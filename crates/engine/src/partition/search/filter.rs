@@ -2,19 +2,18 @@
 
 use super::{Cause, INDEX_SINCE, Position, SEARCH_SINCE};
 use crate::partition::StatusName;
-use crate::partition::command::Moment;
 use crate::partition::view::{InstanceView, InstancesFilter, Waiting};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// A half-open range of time. An absent bound does not restrict.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Period {
     /// Inclusive.
     #[prost(message, optional, tag = "1")]
-    pub from: Option<Moment>,
+    pub from: Option<StoredTimestamp>,
     /// Exclusive.
     #[prost(message, optional, tag = "2")]
-    pub before: Option<Moment>,
+    pub before: Option<StoredTimestamp>,
 }
 
 impl Period {
@@ -52,6 +51,31 @@ pub struct Attributes {
     pub updated: Period,
 }
 
+/// Some of the values of an instance.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
+pub struct Values {
+    /// The input.
+    #[prost(bool, tag = "1")]
+    pub input: bool,
+    /// The output, if the instance has ended.
+    #[prost(bool, tag = "2")]
+    pub output: bool,
+    /// The custom status.
+    #[prost(bool, tag = "3")]
+    pub custom_status: bool,
+    /// The whole failure.
+    #[prost(bool, tag = "4")]
+    pub failure: bool,
+}
+
+impl Values {
+    /// The first cluster version whose nodes all include them.
+    pub const SINCE: u32 = 7;
+    /// Every value.
+    pub const ALL: Self = Self { input: true, output: true, custom_status: true, failure: true };
+}
+
 /// Selects instances. Statuses are explicit, so the default matches nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -86,6 +110,12 @@ pub struct Search {
     /// Lists the matches after this position, newest first, instead of by id.
     #[prost(message, optional, tag = "9")]
     pub newest_after: Option<Position>,
+    /// The most work for which a newest-first query may [ask for a scan](super::Matches::needs_scan), in rows.
+    #[prost(uint32, tag = "10")]
+    pub scan_work_max: u32,
+    /// The values that each match includes. From cluster version [`Values::SINCE`].
+    #[prost(message, optional, tag = "11")]
+    pub values: Option<Values>,
 }
 
 impl Search {

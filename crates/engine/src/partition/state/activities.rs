@@ -33,6 +33,7 @@ pub(crate) enum Listener {
 #[derive(Debug, Clone, PartialEq, prost::Message)]
 #[prost(prost_path = "crate::text::codec")]
 #[prost(skip_debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent stored fields")]
 pub(crate) struct ActivityRow {
     #[prost(string, tag = "1")]
     pub(crate) instance: Text,
@@ -57,6 +58,12 @@ pub(crate) struct ActivityRow {
     /// The input is in a row of its own.
     #[prost(bool, tag = "10")]
     pub(crate) input_apart: bool,
+    /// The reason, if a client has cancelled it. From cluster version 7.
+    #[prost(string, optional, tag = "15")]
+    pub(crate) cancellation: Option<String>,
+    /// It is cancelled, and another attempt may outlive any result. Only the leader's `MarkStuck` closes it.
+    #[prost(bool, tag = "16")]
+    pub(crate) awaits_silence: bool,
 }
 
 impl ActivityKey {
@@ -80,6 +87,7 @@ impl ActivityRow {
             activity: ActivityKey::of(&self.instance, task),
             name: self.name.clone(),
             version: self.offered_version.clone(),
+            is_cancelled: self.cancellation.is_some(),
         }
     }
 }
@@ -92,7 +100,7 @@ impl State<'_> {
         listener: Listener,
         id: i32,
         action: &ScheduleTask,
-    ) {
+    ) -> TaskKey {
         let task = self.next_task();
         let number = match listener {
             Listener::Execution => instance.row.number,
@@ -113,6 +121,8 @@ impl State<'_> {
             trace: action.parent_trace_context.clone(),
             input: if apart { None } else { action.input.clone() },
             input_apart: apart,
+            cancellation: None,
+            awaits_silence: false,
         });
         if apart {
             let input = ValueRow { text: action.input.clone(), ..ValueRow::default() };
@@ -121,6 +131,7 @@ impl State<'_> {
         self.tx.insert_kept(keys::activity(number, task), &row);
         instance.row.open_activities += u32::from(listener == Listener::Execution);
         self.effect(row.offer(task));
+        task
     }
 
     /// The task, if it is still open in the present execution.

@@ -5,9 +5,10 @@
 
 use crate::id::PartitionId;
 use crate::mutants;
-use crate::partition::command::{Message, Moment};
+use crate::partition::command::Message;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
+use crate::time::StoredTimestamp;
 
 /// The receive cursor for one sender.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -31,7 +32,7 @@ pub(crate) struct OrphanRow {
     #[prost(uint64, tag = "2")]
     pub(crate) to_lineage: u64,
     #[prost(message, required, tag = "3")]
-    pub(crate) at: Moment,
+    pub(crate) at: StoredTimestamp,
 }
 
 impl Row for OrphanRow {}

@@ -13,7 +13,7 @@ pub(crate) struct FinishedRow {
     #[prost(string, tag = "1")]
     pub(crate) instance: String,
     #[prost(message, required, tag = "2")]
-    pub(crate) at: crate::partition::command::Moment,
+    pub(crate) at: crate::time::StoredTimestamp,
     /// The wire's status number.
     #[prost(int32, tag = "3")]
     pub(crate) status: i32,

@@ -10,9 +10,10 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::decode_varint;
 
-use crate::event::{EventKind, HistoryEvent, INPUT_OMITTED, kind_in, visit_event};
+use crate::event::{HistoryEvent, visit_event};
 use crate::limits;
 use crate::partition::state::instances::{Instance, InstanceRow};
+use crate::partition::state::past::appended_chunk;
 use crate::partition::state::payloads::{PayloadRow, put_in_place};
 use crate::partition::state::{State, keys};
 use crate::payload::{has_reference, whole_bytes};
@@ -23,20 +24,6 @@ use crate::wire;
 pub(crate) const VISIBLE_TAG: u8 = 0x1a;
 /// Field 15, length-delimited: a display-only event.
 pub(crate) const HIDDEN_TAG: u8 = 0x7a;
-
-/// A shorter history is sent unchanged, because copying it is cheaper than filtering it.
-const TRIMMED_HISTORY_BYTES_MIN: usize = 64 << 10;
-/// A shorter event is not worth decoding.
-const TRIMMED_EVENT_BYTES_MIN: usize = 256;
-/// `HistoryEvent` field numbers of scheduled activities and sub-orchestrations, and of entity signals and calls.
-const REQUEST_KINDS: [u32; 4] = [6, 9, 23, 24];
-
-/// Whether a long history includes the inputs of the tasks that it started. No published SDK reads them in replay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TaskInputs {
-    Included,
-    Omitted,
-}
 
 /// Where the history ends.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -53,10 +40,10 @@ pub(crate) struct HistoryHead {
     tail_bytes: u32,
     /// Some events are display-only.
     #[prost(bool, tag = "5")]
-    hidden: bool,
-    /// Events that reference out-of-line payloads.
+    pub(super) hidden: bool,
+    /// Events that reference out-of-line payloads or hold packed texts.
     #[prost(uint32, tag = "6")]
-    naming: u32,
+    pub(super) naming: u32,
 }
 
 impl HistoryHead {
@@ -188,10 +175,11 @@ impl State<'_> {
             let added = head.fill(&mut rest, limits::CHUNK_BYTES.saturating_sub(tail.len()), has_references);
             let chunk = Bytes::from([tail, added].concat());
             head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
+            let chunk = appended_chunk(chunk, head.chunks);
             if is_open {
-                self.tx.put_bytes(key, chunk)?;
+                self.tx.put_value(key, chunk)?;
             } else {
-                self.tx.insert_bytes(key, chunk);
+                self.tx.insert_value(key, chunk);
             }
         }
         Ok(())
@@ -216,56 +204,6 @@ pub(crate) fn read_chunk(chunk: &Bytes) -> Result<Vec<(Audience, Bytes)>, String
     Ok(events)
 }
 
-/// A chunk without its display-only events.
-fn visible_part(chunk: &Bytes) -> Bytes {
-    let events = read_chunk(chunk).expect("a history chunk is read once when it is loaded");
-    let mut visible = Vec::with_capacity(chunk.len());
-    for (audience, event) in events {
-        if audience == Audience::All {
-            put_event(&mut visible, audience, &event);
-        }
-    }
-    Bytes::from(visible)
-}
-
-/// The history as sent to workers, and its size. Above `bytes_max` it is never sent in one message, and its large
-/// payloads are not loaded.
-pub(crate) fn past(
-    tx: &Transaction,
-    row: &InstanceRow,
-    bytes_max: usize,
-    inputs: TaskInputs,
-) -> Loaded<(Vec<Bytes>, usize)> {
-    let head = row.history.unwrap_or_default();
-    let chunks = (0..head.chunks).map(|chunk| keys::history(row.number, chunk));
-    if head.chunks > 1 {
-        tx.want(chunks.clone())?;
-    }
-    let mut past = Vec::with_capacity(chunks.len());
-    let mut bytes = 0_usize;
-    for key in chunks {
-        let chunk = tx.bytes(&key)?.unwrap_or_default();
-        let chunk = if head.hidden { visible_part(&chunk) } else { chunk };
-        let whole = if head.naming > 0 { whole_bytes(&chunk) } else { chunk.len() };
-        bytes = bytes.saturating_add(whole);
-        past.push(chunk);
-    }
-    if inputs == TaskInputs::Omitted && bytes >= TRIMMED_HISTORY_BYTES_MIN {
-        past = past.iter().map(without_task_inputs).collect();
-        bytes = past.iter().map(|chunk| whole_bytes(chunk)).sum();
-    }
-    if head.naming > 0 && bytes <= bytes_max {
-        want_named(tx, &past)?;
-        for chunk in &mut past {
-            if has_reference(chunk) {
-                *chunk = chunk_in_full(tx, chunk)?;
-            }
-        }
-        bytes = past.iter().map(Bytes::len).sum();
-    }
-    Ok((past, bytes))
-}
-
 /// The size of the whole history, with its out-of-line payloads.
 pub(crate) fn full_bytes(tx: &Transaction, row: &InstanceRow) -> Loaded<u64> {
     match row.history.unwrap_or_default() {
@@ -278,37 +216,8 @@ pub(crate) fn full_bytes(tx: &Transaction, row: &InstanceRow) -> Loaded<u64> {
     }
 }
 
-fn without_task_inputs(chunk: &Bytes) -> Bytes {
-    let (mut rest, has_references) = (&chunk[..], has_reference(chunk));
-    let mut trimmed = Vec::with_capacity(chunk.len());
-    while rest.split_off_first().is_some() {
-        let event = wire::take_delimited(&mut rest).expect("a history chunk is read once when it is loaded");
-        let may_be_large = has_references || event.len() >= TRIMMED_EVENT_BYTES_MIN;
-        let shorter = if may_be_large { without_input(event) } else { None };
-        put_event(&mut trimmed, Audience::All, shorter.as_deref().unwrap_or(event));
-    }
-    trimmed.into()
-}
-
-/// `None` unless the event started a task with an input.
-fn without_input(event: &[u8]) -> Option<Vec<u8>> {
-    kind_in(event).filter(|(kind, _)| REQUEST_KINDS.contains(kind))?;
-    let mut event = HistoryEvent::decode(event).ok()?;
-    let input = match &mut event.kind {
-        Some(EventKind::TaskScheduled(it)) => &mut it.input,
-        Some(EventKind::SubOrchestrationInstanceCreated(it)) => &mut it.input,
-        Some(EventKind::EntityOperationSignaled(it)) => &mut it.input,
-        Some(EventKind::EntityOperationCalled(it)) => &mut it.input,
-        Some(_) | None => return None,
-    };
-    input.take()?;
-    let mut shorter = event.encode_to_vec();
-    shorter.extend(INPUT_OMITTED);
-    Some(shorter)
-}
-
 /// A chunk with its payload references resolved. Other events are copied unchanged.
-fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
+pub(super) fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
     let mut full = Vec::with_capacity(whole_bytes(chunk));
     for (audience, event) in read_chunk(chunk).expect("a history chunk is read once when it is loaded") {
         put_event(&mut full, audience, &event_in_full(tx, event)?);
@@ -317,7 +226,7 @@ fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
 }
 
 /// Requests all referenced payloads at once, to avoid one miss each.
-fn want_named(tx: &Transaction, stored: &[Bytes]) -> Loaded<()> {
+pub(super) fn want_named(tx: &Transaction, stored: &[Bytes]) -> Loaded<()> {
     let named: BTreeSet<_> =
         stored.iter().flat_map(|it| crate::payload::references(it)).map(|it| it.hash).collect();
     tx.want(named.iter().map(|hash| keys::payload(*hash)))?;
@@ -345,6 +254,6 @@ fn event_in_full(tx: &Transaction, event: Bytes) -> Loaded<Bytes> {
     Ok(Bytes::from(decoded.encode_to_vec()))
 }
 
-fn put_event(chunk: &mut Vec<u8>, audience: Audience, event: &[u8]) {
+pub(super) fn put_event(chunk: &mut Vec<u8>, audience: Audience, event: &[u8]) {
     wire::put_bytes(chunk, audience.field(), event);
 }

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use crate::event::{OrchestrationTraceContext, TraceContext};
 use crate::id::{InstanceId, LogId, Text};
-use crate::partition::command::{CompleteOrchestrationTurn, Moment, Parent};
+use crate::partition::command::{CompleteOrchestrationTurn, Parent};
 use crate::partition::effect::Effect;
 use crate::partition::recheck::Unconfirmed;
 use crate::partition::state::history::HistoryHead;
@@ -15,8 +17,11 @@ use crate::partition::state::index::Class;
 use crate::partition::state::queue::QueueHead;
 use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::{State, keys};
-use crate::rows::{Cached, Loaded};
-use crate::time::Timestamp;
+use crate::rows::{Cached, Loaded, Row as _};
+use crate::time::{StoredTimestamp, Timestamp};
+
+/// The first cluster version that records when an open instance got its status.
+const STATUS_TIME_SINCE: u32 = 7;
 
 /// The stored row. Each entry about the instance copies it, so strings are shared and rare large fields are boxed.
 #[derive(Debug, Clone, PartialEq, prost::Message)]
@@ -38,11 +43,11 @@ pub(crate) struct InstanceRow {
     #[prost(uint64, tag = "5")]
     pub(crate) life: u64,
     #[prost(message, optional, tag = "6")]
-    pub(crate) created: Option<Moment>,
+    pub(crate) created: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "7")]
-    pub(crate) updated: Option<Moment>,
+    pub(crate) updated: Option<StoredTimestamp>,
     #[prost(message, optional, tag = "8")]
-    pub(crate) scheduled_start: Option<Moment>,
+    pub(crate) scheduled_start: Option<StoredTimestamp>,
     #[prost(btree_map = "string, string", tag = "9")]
     pub(crate) tags: BTreeMap<String, String>,
     #[prost(message, optional, boxed, tag = "10")]
@@ -56,7 +61,7 @@ pub(crate) struct InstanceRow {
     pub(crate) turn: u64,
     /// The time of the last turn. Invariant: never decreases, across executions too.
     #[prost(message, optional, tag = "14")]
-    pub(crate) started_at: Option<Moment>,
+    pub(crate) started_at: Option<StoredTimestamp>,
     /// Distinguishes a duplicate of the last accepted result from a stale one.
     #[prost(message, optional, tag = "15")]
     pub(crate) answered: Option<AnsweredTurn>,
@@ -86,7 +91,7 @@ pub(crate) struct InstanceRow {
     pub(crate) start_timer: bool,
     /// The first execution id, if others have followed. A retried start carries it.
     #[prost(string, optional, tag = "26")]
-    pub(super) first_execution: Option<Text>,
+    pub(crate) first_execution: Option<Text>,
     /// Keys the children of earlier executions; 0 if there were none. Never changes once set.
     #[prost(uint64, tag = "27")]
     pub(crate) family: u64,
@@ -111,11 +116,31 @@ pub(crate) struct InstanceRow {
     /// The last turn applied Dapr patches, which the next must apply too.
     #[prost(bool, tag = "61")]
     pub(crate) is_patched: bool,
+    /// A continue-as-new has carried events over, so turns get waiting events in portions. Never cleared.
+    #[prost(bool, tag = "62")]
+    pub(crate) carries_events: bool,
     /// Set if the last turn did nothing, and its SDK may have hidden a mismatch.
     #[prost(message, optional, tag = "220")]
     pub(crate) unconfirmed: Option<Unconfirmed>,
+    /// When the shown status last changed. Absent in the first status, and after the end.
+    #[prost(message, optional, tag = "71")]
+    pub(crate) status_changed: Option<StoredTimestamp>,
     #[prost(oneof = "Status", tags = "40, 41, 42, 43, 44, 45, 46, 47")]
     pub(crate) status: Option<Status>,
+}
+
+impl InstanceRow {
+    /// Decodes a stored row, or returns an error message if it is invalid.
+    pub(crate) fn checked(value: &Bytes) -> Result<Self, String> {
+        let row = Self::read(value).map_err(|error| error.to_string())?;
+        if row.status.is_none() {
+            return Err("an instance has no status".to_owned());
+        }
+        if !row.values_are_known() {
+            return Err(format!("an instance names unknown texts: {:#x}", row.values));
+        }
+        Ok(row)
+    }
 }
 
 /// Entity locks, requested or held. An execution that holds locks cannot request more.
@@ -155,7 +180,7 @@ pub(crate) struct AnsweredTurn {
     #[prost(uint64, tag = "2")]
     turn: u64,
     #[prost(message, required, tag = "3")]
-    started_at: Moment,
+    started_at: StoredTimestamp,
     #[prost(uint32, tag = "4")]
     delivered: u32,
     #[prost(uint64, tag = "5")]
@@ -327,7 +352,7 @@ impl State<'_> {
             number: self.meta.take_number(),
             life: self.meta.take_number(),
             created: Some(self.at.into()),
-            scheduled_start: birth.scheduled_start.map(Moment::from),
+            scheduled_start: birth.scheduled_start.map(StoredTimestamp::from),
             tags: birth.tags,
             trace: birth.trace.map(Box::new),
             parent: birth.parent.map(Box::new),
@@ -385,6 +410,10 @@ impl State<'_> {
         }
         let counted = Counted::of(&instance.row);
         if counted != instance.counted {
+            let has_changed = instance.counted.zip(counted).is_some_and(|(old, new)| old.name != new.name);
+            if has_changed && self.cluster_version >= STATUS_TIME_SINCE {
+                instance.row.status_changed = (!instance.is_ended()).then(|| self.at.into());
+            }
             self.recount(instance, counted)?;
             instance.counted = counted;
         }

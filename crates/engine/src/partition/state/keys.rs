@@ -7,6 +7,7 @@
 use crate::id::{EntityId, InstanceId, LogId, PartitionId, fmix64, fnv1a64};
 use crate::partition::collections::rows::{COLLECTION, ITEM};
 use crate::partition::command::{RequestId, Section};
+use crate::partition::erasure::{ERASE_CURSOR, ERASING};
 use crate::partition::feed::rows::{EVENT, LETTER};
 use crate::partition::maintenance::MAINTENANCE;
 use crate::partition::purges::PURGE;
@@ -14,7 +15,7 @@ use crate::payload::PayloadHash;
 use crate::rows::{Key, KeyBuilder};
 use crate::time::Timestamp;
 
-pub(crate) const META: u8 = 0x01;
+pub(crate) const META: u8 = crate::rows::DIGEST_TABLE;
 pub(crate) const INSTANCE: u8 = 0x02;
 pub(crate) const VALUE: u8 = 0x03;
 pub(crate) const HISTORY: u8 = 0x04;
@@ -37,6 +38,7 @@ pub(crate) const EARLIER_CHILD: u8 = 0x14;
 pub(crate) const LISTED: u8 = 0x18;
 pub(crate) const BY_STATE: u8 = 0x19;
 pub(crate) const BY_NAME: u8 = 0x1a;
+pub(crate) const BY_TAG: u8 = 0x1b;
 pub(crate) const UNCONFIRMED: u8 = 0x1c;
 pub(crate) const ENTITY: u8 = 0x20;
 pub(crate) const ENTITY_STATE: u8 = 0x21;
@@ -229,6 +231,8 @@ pub(crate) fn holds_references(key: &Key) -> bool {
             | EVENT
             | LETTER
             | MAINTENANCE
+            | ERASING
+            | ERASE_CURSOR
             | PURGE
             | COLLECTION
             | ITEM

@@ -4,6 +4,7 @@
 //! successful instance costs one temporary row.
 
 use crate::id::InstanceId;
+use crate::partition::state::index::Index;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::status::StatusName;
 use crate::partition::state::{State, keys};
@@ -46,7 +47,7 @@ impl Listed {
 impl State<'_> {
     /// Requests the index rows that may be deleted when an open instance changes its status.
     pub(crate) fn want_listed(&self, instance: &Instance) -> Loaded<()> {
-        let class = instance.class().filter(|_| self.meta.indexes(&instance.id));
+        let class = instance.class().filter(|_| self.meta.indexes(Index::Creation, &instance.id));
         let by_state = class.map(|class| instance.index_key(class.prefix()));
         self.tx.want(by_state.into_iter().chain([keys::listed(Listed::Open.number(), &instance.id)]))
     }

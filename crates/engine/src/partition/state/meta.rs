@@ -2,14 +2,22 @@
 //!
 //! Every entry writes it. It holds the state digest, and is the only row that the digest excludes.
 
+use prost::Message as _;
+
 use crate::id::{LogId, PartitionId};
-use crate::partition::command::Moment;
 use crate::partition::feed::rows::FeedHead;
 use crate::partition::state::status::StatusName;
-use crate::time::Timestamp;
+use crate::rows::{DigestRow, decode};
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// The bits of a fencing token above these hold its lineage.
 pub(crate) const FENCE_LINEAGE_SHIFT: u32 = 40;
+
+/// Where a partition keeps its state digest.
+pub const DIGEST_ROW: DigestRow = DigestRow {
+    read: |meta| decode::<MetaRow>(meta).digest,
+    write: |meta, digest| MetaRow { digest, ..decode(meta) }.encode_to_vec().into(),
+};
 
 /// The partition's owner, applied position, counters and state digest.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -33,7 +41,7 @@ pub(crate) struct MetaRow {
     #[prost(uint64, tag = "7")]
     pub(crate) index: u64,
     #[prost(message, optional, tag = "8")]
-    pub(crate) at: Option<Moment>,
+    pub(crate) at: Option<StoredTimestamp>,
     /// Invariant: the wrapping sum of `row_digest` over all other rows.
     #[prost(uint64, tag = "9")]
     pub(crate) digest: u64,
@@ -44,7 +52,7 @@ pub(crate) struct MetaRow {
     pub(crate) counts: Option<CountsRow>,
     /// No remembered request is older.
     #[prost(message, optional, tag = "12")]
-    pub(crate) requests_since: Option<Moment>,
+    pub(crate) requests_since: Option<StoredTimestamp>,
     /// Total messages ever parked.
     #[prost(uint64, tag = "13")]
     pub(crate) orphans: u64,
@@ -75,6 +83,15 @@ pub(crate) struct MetaRow {
     /// The creation indexes cover every id.
     #[prost(bool, tag = "70")]
     pub(crate) is_indexed: bool,
+    /// During a backfill, the last id that the tag index covers.
+    #[prost(string, optional, tag = "71")]
+    pub(crate) tags_indexed_upto: Option<String>,
+    /// The tag index covers every id.
+    #[prost(bool, tag = "72")]
+    pub(crate) are_tags_indexed: bool,
+    /// The records that a transfer has installed.
+    #[prost(uint64, tag = "73")]
+    pub(crate) installed: u64,
     /// The last place in the queue of unconfirmed instances that the current pass rechecks.
     #[prost(uint64, tag = "220")]
     pub(crate) recheck_upto: u64,

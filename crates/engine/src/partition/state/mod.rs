@@ -16,6 +16,7 @@ pub(crate) mod keys;
 pub(crate) mod listed;
 pub(crate) mod meta;
 pub(crate) mod outbox;
+pub(crate) mod past;
 pub(crate) mod payloads;
 mod plain;
 pub(crate) mod queue;
@@ -90,6 +91,12 @@ impl<'a> State<'a> {
 
     pub(crate) fn effect(&mut self, effect: Effect) {
         self.effects.push(effect);
+    }
+
+    /// Forgets the effects so far. The rows must still imply them.
+    pub(crate) fn discard_effects(&mut self) {
+        self.effects = Effects::none();
+        self.sends.clear();
     }
 
     /// Reports that this entry changed an instance's status.

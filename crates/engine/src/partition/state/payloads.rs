@@ -9,16 +9,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::limits::PAYLOAD_RETENTION;
 use crate::mutants;
-use crate::partition::command::{Moment, StorePayload};
+use crate::partition::command::StorePayload;
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::{State, keys};
-use crate::payload::{self, PayloadHash, Reference};
+use crate::payload::{self, PayloadHash, Reference, packed};
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// Parts removed per entry. Each must be read first, to update the digest.
 const PARTS_REMOVED_MAX: u32 = 8;
+/// The first cluster version in which a new reference ends the retention that an upload asked for.
+const RELEASED_SINCE: u32 = 7;
 
 /// The metadata of one payload.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -37,7 +40,7 @@ pub(crate) struct PayloadRow {
     pub(crate) references: u64,
     /// It is retained until then even if unreferenced.
     #[prost(message, optional, tag = "5")]
-    until: Option<Moment>,
+    until: Option<StoredTimestamp>,
 }
 
 impl Row for PayloadRow {}
@@ -62,7 +65,7 @@ pub(crate) struct IdleRow {
     #[prost(bytes = "bytes", tag = "1")]
     hash: Bytes,
     #[prost(message, required, tag = "2")]
-    pub(crate) until: Moment,
+    pub(crate) until: StoredTimestamp,
 }
 
 impl Row for IdleRow {}
@@ -88,10 +91,14 @@ impl State<'_> {
         let mut row = before;
         let known = usize::try_from(before.stored - command.offset).unwrap_or(usize::MAX);
         let remaining = usize::try_from(before.bytes - before.stored).unwrap_or(0);
-        let end = command.part.len().min(known.saturating_add(remaining));
+        let length = packed::part_bytes(&command.part);
+        let end = length.min(known.saturating_add(remaining));
         if known < end {
-            let part = command.part.slice(known..end);
-            row.stored += u32::try_from(part.len()).unwrap_or(0);
+            let mut part = command.part.clone();
+            if end - known < length {
+                part = Bytes::copy_from_slice(packed::plain_part(part).get(known..end).unwrap_or_default());
+            }
+            row.stored += u32::try_from(end - known).unwrap_or(0);
             self.tx.insert_bytes(keys::payload_part(hash, row.parts), part);
             row.parts += 1;
         }
@@ -124,7 +131,7 @@ impl State<'_> {
     /// and must be discarded.
     pub(crate) fn count_references(&mut self) -> Loaded<Named> {
         // Without out-of-line payloads, old bytes hold no references and new ones rarely do.
-        let names = |key: &Key, bytes: &[u8]| keys::holds_references(key) && payload::has_reference(bytes);
+        let names = |key: &Key, bytes: &[u8]| keys::holds_references(key) && payload::names_payload(bytes);
         if self.meta.payloads == 0 && !self.tx.has_new(names) {
             return Ok(Named::Here);
         }
@@ -150,6 +157,13 @@ impl State<'_> {
             };
             let mut row = before;
             row.references = before.references.saturating_add_signed(step);
+            // Otherwise each version of a large entity state would stay long enough to reach the tables.
+            if step > 0
+                && self.cluster_version >= RELEASED_SINCE
+                && row.until() <= self.at.plus(PAYLOAD_RETENTION)
+            {
+                row.until = None;
+            }
             if step < 0 && mutants::active(mutants::PAYLOAD_DROPPED_WHILE_REFERENCED) {
                 row.references = 0;
             }
@@ -210,7 +224,7 @@ impl State<'_> {
             (found.parts - go..found.parts).map(|part| keys::payload_part(hash, part)).collect();
         self.tx.want(parts.iter().cloned())?;
         for part in parts {
-            let bytes = self.tx.bytes(&part)?.map_or(0, |bytes| bytes.len());
+            let bytes = self.tx.bytes(&part)?.map_or(0, |bytes| packed::part_bytes(&bytes));
             found.stored = found.stored.saturating_sub(u32::try_from(bytes).unwrap_or(u32::MAX));
             self.tx.remove(part)?;
         }
@@ -244,13 +258,16 @@ pub(crate) fn parts(tx: &Transaction, reference: Reference) -> Loaded<Option<Vec
     let Some(row) = found.filter(|row| row.is(reference)) else { return Ok(None) };
     let keys: Vec<Key> = (0..row.parts).map(|part| keys::payload_part(reference.hash, part)).collect();
     tx.want(keys.iter().cloned())?;
-    keys.iter().map(|key| tx.bytes(key)).collect::<Loaded<Option<Vec<Bytes>>>>()
+    keys.iter().map(|key| Ok(tx.bytes(key)?.map(packed::plain_part))).collect()
 }
 
-/// Replaces a reference with its payload. Rows never reference a missing payload; if one does, the reference stays
+/// Replaces a packed text or a reference with its value. Rows never reference a missing payload; if one does, the reference stays
 /// visible.
 pub(crate) fn put_in_place(tx: &Transaction, text: &mut String) -> Loaded<()> {
-    let Some(reference) = Reference::parse(text) else { return Ok(()) };
+    let Some(reference) = Reference::parse(text) else {
+        packed::unpack(text);
+        return Ok(());
+    };
     let Some(parts) = parts(tx, reference)? else { return Ok(()) };
     let mut whole = Vec::with_capacity(usize::try_from(reference.bytes).unwrap_or(0));
     parts.iter().for_each(|part| whole.extend_from_slice(part));

@@ -20,7 +20,8 @@ impl Row for MetaRow {
         Some(
             FIXED_BYTES
                 + plain_len([self.owner.as_str(), self.app.as_str()])?
-                + plain_len(self.indexed_upto.as_deref())?,
+                + plain_len(self.indexed_upto.as_deref())?
+                + plain_len(self.tags_indexed_upto.as_deref())?,
         )
     }
 }
@@ -50,6 +51,7 @@ impl Row for ActivityRow {
         let names = [&self.instance, &self.execution, &self.name, &self.offered_version];
         let mut length = plain_len(names.map(|text| text.as_str()))?;
         length += plain_len(self.version.as_deref())? + plain_len(self.input.as_deref())?;
+        length += plain_len(self.cancellation.as_deref())?;
         Some(length + context_len(&self.tags, self.trace.as_ref())?)
     }
 }

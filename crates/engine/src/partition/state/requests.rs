@@ -3,14 +3,18 @@
 //! Replies are retained for [`limits::REQUEST_WINDOW_SECONDS`], or [`limits::CALL_WINDOW_SECONDS`]
 //! for gateway-assigned ids. Each later request deletes a few expired ones. Starts need no row,
 //! because the created instance identifies them.
+//!
+//! The row of an entity call also gets the operation's result. It starts to age only then, so a
+//! retry never queues a waiting operation again.
 
 use std::time::Duration;
 
+use crate::event::FailureDetails;
 use crate::id::{InstanceId, LogId};
 use crate::limits;
 use crate::mutants;
-use crate::partition::command::RequestId;
-use crate::partition::effect::{Refusal, Reply};
+use crate::partition::command::{OperationResult, RequestId};
+use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::instances::Instance;
 use crate::partition::state::{State, keys};
 use crate::rows::{KeyBuilder, Loaded, Range, Row, decode};
@@ -25,12 +29,13 @@ const CLEARING_SLACK: Duration = Duration::from_secs(60);
 const FINGERPRINTS_SINCE: u32 = 4;
 
 /// The stored reply.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RequestRow {
     #[prost(uint32, tag = "1")]
     kind: u32,
+    /// The instance that it has started, or the entity that gave the result.
     #[prost(string, tag = "2")]
-    instance: String,
+    pub(crate) instance: String,
     #[prost(uint64, tag = "3")]
     term: u64,
     #[prost(uint64, tag = "4")]
@@ -40,6 +45,9 @@ pub(crate) struct RequestRow {
     /// See [`crate::partition::command::Command::fingerprint`].
     #[prost(fixed64, optional, tag = "6")]
     fingerprint: Option<u64>,
+    /// The result of an entity call, once it has one.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub(crate) result: Option<Box<OperationResult>>,
 }
 
 impl Row for RequestRow {}
@@ -48,9 +56,9 @@ impl Row for RequestRow {}
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct RequestAgeRow {
     #[prost(message, required, tag = "1")]
-    request: RequestId,
+    pub(crate) request: RequestId,
     #[prost(message, required, tag = "2")]
-    at: crate::partition::command::Moment,
+    at: crate::time::StoredTimestamp,
 }
 
 impl Row for RequestAgeRow {}
@@ -75,17 +83,58 @@ impl State<'_> {
         reply: &Reply,
     ) -> Loaded<()> {
         self.clear_old_requests()?;
-        let key = keys::request(request);
-        if self.tx.bytes(&key)?.is_some() {
+        if self.tx.bytes(&keys::request(request))?.is_some() {
             return Ok(());
         }
-        let since = self.filed_at(request);
+        let fingerprint = fingerprint.filter(|_| self.cluster_version >= FINGERPRINTS_SINCE);
+        self.put_expiring(request, &RequestRow { fingerprint, ..RequestRow::from_reply(reply) })
+    }
+
+    /// Stores another partition's reply, unless it tells nothing new.
+    pub(crate) fn adopt_reply(&mut self, age: &RequestAgeRow, reply: &RequestRow) -> Loaded<()> {
+        match self.tx.get::<RequestRow>(&keys::request(&age.request))? {
+            Some(own) if own.result.is_some() || reply.result.is_none() => Ok(()),
+            Some(_) | None => self.file_reply(age, reply),
+        }
+    }
+
+    fn put_expiring(&mut self, request: &RequestId, row: &RequestRow) -> Loaded<()> {
+        self.file_reply(&RequestAgeRow { request: request.clone(), at: self.filed_at(request).into() }, row)
+    }
+
+    fn file_reply(&mut self, age: &RequestAgeRow, row: &RequestRow) -> Loaded<()> {
+        let since = Timestamp::from(age.at);
         let oldest = self.meta.requests_since.map_or(since, |oldest| since.min(oldest.into()));
         self.meta.requests_since = Some(oldest.into());
-        let age = RequestAgeRow { request: request.clone(), at: since.into() };
-        let fingerprint = fingerprint.filter(|_| self.cluster_version >= FINGERPRINTS_SINCE);
-        self.tx.put(key, &RequestRow { fingerprint, ..RequestRow::from_reply(reply) })?;
-        self.tx.insert(keys::request_age(since, request), &age);
+        self.tx.put(keys::request(&age.request), row)?;
+        self.tx.insert(keys::request_age(since, &age.request), age);
+        Ok(())
+    }
+
+    /// Stores the reply to an entity call that was queued. It does not expire before [`Self::keep_result`].
+    pub(crate) fn await_result(&mut self, request: &RequestId, fingerprint: Option<u64>) -> Loaded<()> {
+        self.tx
+            .put(keys::request(request), &RequestRow { fingerprint, ..RequestRow::from_reply(&Reply::Done) })
+    }
+
+    /// Stores the result of a client's call, and wakes the clients that wait for the entity. A call that came with a
+    /// restored mailbox has no row yet.
+    pub(crate) fn keep_result(
+        &mut self,
+        request: &RequestId,
+        entity: &str,
+        result: OperationResult,
+    ) -> Loaded<()> {
+        let row =
+            self.tx.get(&keys::request(request))?.unwrap_or_else(|| RequestRow::from_reply(&Reply::Done));
+        if row.result.is_none() {
+            let (instance, result) = (entity.to_owned(), Some(Box::new(result)));
+            self.put_expiring(request, &RequestRow { instance, result, ..row })?;
+        }
+        let wake = Effect::InstanceChanged { instance: InstanceId::trusted(entity), status: None };
+        if !self.effects.iter().any(|it| *it == wake) {
+            self.effect(wake);
+        }
         Ok(())
     }
 
@@ -132,6 +181,12 @@ impl State<'_> {
 }
 
 impl RequestRow {
+    /// Replaces the id, and the result if there is one. A retry is still not executed again.
+    pub(crate) fn erased(self, id: &str, failure: FailureDetails) -> Self {
+        let result = self.result.map(|_| Box::new(OperationResult { output: None, failure: Some(failure) }));
+        Self { instance: id.to_owned(), result, ..self }
+    }
+
     fn from_reply(reply: &Reply) -> Self {
         let mut row = Self::default();
         match reply {

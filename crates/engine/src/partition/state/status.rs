@@ -15,8 +15,7 @@
 //!
 //! Continue-as-new is not a transition: the instance stays Running in a new execution.
 
-use crate::partition::command::Moment;
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// An instance's stored status. Numbers are part of the row format and never reused.
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -44,7 +43,7 @@ pub(crate) enum Status {
 pub(crate) struct Pending {
     /// Set until the scheduled start. No turn is offered meanwhile.
     #[prost(message, optional, tag = "1")]
-    pub(crate) until: Option<Moment>,
+    pub(crate) until: Option<StoredTimestamp>,
 }
 
 /// At least one turn has completed.
@@ -72,7 +71,7 @@ pub(crate) struct Terminating {
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Ended {
     #[prost(message, required, tag = "1")]
-    pub(crate) at: Moment,
+    pub(crate) at: StoredTimestamp,
 }
 
 /// How an instance ends.
@@ -85,7 +84,7 @@ pub(crate) enum Ending {
 
 impl Status {
     pub(super) fn start(until: Option<Timestamp>) -> Self {
-        Self::Pending(Pending { until: until.map(Moment::from) })
+        Self::Pending(Pending { until: until.map(StoredTimestamp::from) })
     }
 
     /// Whether a turn may be dispatched if the inbox is not empty.
@@ -250,6 +249,15 @@ impl StatusName {
         match self {
             Self::Completed | Self::Failed | Self::Terminated => true,
             Self::Pending | Self::Running | Self::Suspended => false,
+        }
+    }
+
+    pub(crate) fn ending(self) -> Option<Ending> {
+        match self {
+            Self::Completed => Some(Ending::Completed),
+            Self::Failed => Some(Ending::Failed),
+            Self::Terminated => Some(Ending::Terminated),
+            Self::Pending | Self::Running | Self::Suspended => None,
         }
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct SweepRow {
     /// The incarnation whose payloads are deleted; 0 for none.
     #[prost(uint64, tag = "5")]
     pub(crate) values: u64,
-    /// A [`ChildrenFate`]'s number.
+    /// A [`ChildrenAction`]'s number.
     #[prost(uint32, tag = "6")]
     pub(crate) children: u32,
     /// The cursor while children are being notified.
@@ -43,7 +43,7 @@ impl Row for SweepRow {}
 
 /// What a sweep does with an execution's children.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChildrenFate {
+pub(crate) enum ChildrenAction {
     /// They are unaffected.
     Left,
     /// Ended children are purged when the list is deleted.
@@ -55,21 +55,21 @@ pub(crate) enum ChildrenFate {
 }
 
 impl SweepRow {
-    pub(crate) fn children(&self) -> ChildrenFate {
+    pub(crate) fn children(&self) -> ChildrenAction {
         match self.children {
-            1 => ChildrenFate::Purged,
-            2 => ChildrenFate::Terminated,
-            3 => ChildrenFate::Kept,
-            _ => ChildrenFate::Left,
+            1 => ChildrenAction::Purged,
+            2 => ChildrenAction::Terminated,
+            3 => ChildrenAction::Kept,
+            _ => ChildrenAction::Left,
         }
     }
 
-    pub(crate) fn set_children(&mut self, fate: ChildrenFate) {
-        self.children = match fate {
-            ChildrenFate::Left => 0,
-            ChildrenFate::Purged => 1,
-            ChildrenFate::Terminated => 2,
-            ChildrenFate::Kept => 3,
+    pub(crate) fn set_children(&mut self, action: ChildrenAction) {
+        self.children = match action {
+            ChildrenAction::Left => 0,
+            ChildrenAction::Purged => 1,
+            ChildrenAction::Terminated => 2,
+            ChildrenAction::Kept => 3,
         };
     }
 }

@@ -4,13 +4,12 @@
 //! The `partition` crate waits for the earliest due time.
 
 use crate::id::LogId;
-use crate::partition::command::Moment;
 use crate::partition::effect::Effect;
 use crate::partition::state::State;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::keys::{self, TaskKey};
 use crate::rows::{KeyBuilder, Loaded, Range, Row};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// The row keyed by due time.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -21,7 +20,7 @@ pub(crate) struct DueRow {
     #[prost(uint64, tag = "2")]
     pub(crate) number: u64,
     #[prost(message, required, tag = "3")]
-    pub(crate) due: Moment,
+    pub(crate) due: StoredTimestamp,
     /// The creating action's id.
     #[prost(int32, tag = "4")]
     pub(crate) timer: i32,
@@ -42,7 +41,7 @@ impl Row for DueRow {}
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct TimerRow {
     #[prost(message, required, tag = "1")]
-    pub(crate) due: Moment,
+    pub(crate) due: StoredTimestamp,
     #[prost(uint64, tag = "2")]
     pub(crate) by_term: u64,
     #[prost(uint64, tag = "3")]
@@ -79,7 +78,7 @@ pub(crate) fn due_from(from: Timestamp, limit: usize) -> Range {
 
 impl State<'_> {
     /// Arms a timer of an orchestration (`Some(id)`) or a scheduled start.
-    pub(crate) fn arm_timer(&mut self, instance: &mut Instance, due: Moment, timer: Option<i32>) {
+    pub(crate) fn arm_timer(&mut self, instance: &mut Instance, due: StoredTimestamp, timer: Option<i32>) {
         let task = self.next_task();
         let number = instance.row.number;
         let TaskKey { by, ordinal } = task;

@@ -21,9 +21,9 @@ use bytes::Bytes;
 use self::bits::BitSet;
 use self::gaps::Gaps;
 use crate::id::LogId;
+use crate::mutants;
 use crate::rows::key_map::{KeyMap, Slot};
 use crate::rows::{Change, Key, Range, Value, WriteSet, row_digest};
-use crate::{format, mutants};
 
 /// A value of a row and the entry that wrote it; `None` is a deletion.
 #[derive(Debug, Clone)]
@@ -56,9 +56,21 @@ struct Undo {
     is_removal: bool,
 }
 
+/// The table whose one row holds the state digest, and is not part of it.
+pub(crate) const DIGEST_TABLE: u8 = 0x01;
+
+/// Access to the state digest within the encoded row that holds it.
+#[derive(Debug, Clone, Copy)]
+pub struct DigestRow {
+    pub(crate) read: fn(&Bytes) -> u64,
+    /// Returns the row with another digest.
+    pub(crate) write: fn(&Bytes, u64) -> Bytes,
+}
+
 /// Applied row changes awaiting a checkpoint, with undo data for uncommitted entries.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Overlay {
+    digest_row: DigestRow,
     rows: KeyMap<ChangedRow>,
     /// Invariant: indexes ascend.
     tail: VecDeque<Undo>,
@@ -90,6 +102,24 @@ pub enum Found {
 }
 
 impl Overlay {
+    /// Creates an overlay without changes.
+    pub fn new(digest_row: DigestRow) -> Self {
+        Self {
+            digest_row,
+            rows: KeyMap::default(),
+            tail: VecDeque::new(),
+            committed: None,
+            checkpointed: 0,
+            bytes: 0,
+            base_digest: None,
+            moved: 0,
+            unsummed: BitSet::default(),
+            scanned: BitSet::default(),
+            order: BTreeMap::new(),
+            gaps: Gaps::default(),
+        }
+    }
+
     /// Adds what the entry `id` changed. Returns the number of rows.
     pub fn push(&mut self, id: LogId, changes: impl IntoIterator<Item = Change>) -> usize {
         debug_assert!(self.tail.back().is_none_or(|last| last.index < id.index), "entries ascend");
@@ -109,8 +139,8 @@ impl Overlay {
         let before = if let Some(slot) = self.rows.find(&key) {
             Before::Changed(self.replace(slot, newest))
         } else {
-            if self.base_digest.is_none() && format::holds_digest(&key) {
-                self.base_digest = Some(old.as_ref().map_or(0, |meta| format::digest_in(meta.bytes())));
+            if self.base_digest.is_none() && key.table() == DIGEST_TABLE {
+                self.base_digest = Some(old.as_ref().map_or(0, |meta| (self.digest_row.read)(meta.bytes())));
             }
             let stored = digest_of(&key, old.as_ref());
             self.moved = self.moved.wrapping_sub(stored);
@@ -291,8 +321,8 @@ impl Overlay {
         versions.retain(|(_, row, version)| version.value.is_some() || self.may_be_stored(row));
         versions.sort_unstable_by(|one, other| one.0.cmp(other.0));
         let encode = |key: &Key, value: &Value| match self.base_digest {
-            Some(base) if format::holds_digest(key) => {
-                format::with_digest(value.bytes(), base.wrapping_add(moved))
+            Some(base) if key.table() == DIGEST_TABLE => {
+                (self.digest_row.write)(value.bytes(), base.wrapping_add(moved))
             }
             Some(_) | None => value.bytes().clone(),
         };
@@ -356,5 +386,5 @@ fn weight(key: &Key, version: &Version) -> usize {
 
 /// What a row adds to the state digest.
 fn digest_of(key: &Key, value: Option<&Value>) -> u64 {
-    value.filter(|_| !format::holds_digest(key)).map_or(0, |value| row_digest(key, value.bytes()))
+    value.filter(|_| key.table() != DIGEST_TABLE).map_or(0, |value| row_digest(key, value.bytes()))
 }

@@ -6,8 +6,10 @@ use std::fmt::Write as _;
 
 use engine::catalog::*;
 use engine::id::HubId;
-use engine::partition::command::Moment;
+use engine::partition::feed::command::LeaseCause;
 use engine::partition::feed::command::{LeaseCursor, LeaseEvent, LeaseState};
+use engine::partition::view::OpenWork;
+use engine::time::StoredTimestamp;
 
 use crate::catalog::{Line, Machine};
 use crate::feed;
@@ -115,7 +117,7 @@ fn granted(words: &Line<'_>, hub: u32) -> Command {
 }
 
 fn unknown_writes(words: &Line<'_>, hub: u32) -> Command {
-    let (node, at) = (words.number("node"), Moment::default());
+    let (node, at) = (words.number("node"), StoredTimestamp::default());
     let write = |write: &str| {
         let (verb, instance) = write.split_once(':').unwrap();
         UnknownWrite { verb: verb.to_owned(), instance: instance.to_owned(), at, node }
@@ -164,7 +166,7 @@ fn grant(text: &str) -> WorkerGrant {
 }
 
 /// Formats a site, with its app if it has one.
-fn format_party(site: &str, app: &str) -> String {
+fn format_owner(site: &str, app: &str) -> String {
     if app.is_empty() { site.to_owned() } else { format!("{site}/{app}") }
 }
 
@@ -177,7 +179,7 @@ fn format_lease_event(place: LeaseCursor, events: &[LeaseEvent]) -> String {
     let mut text = format!("up to {}{state}\n", place.epoch);
     for event in events {
         let LeaseEvent { epoch, by, operation, .. } = event;
-        let (from, to) = (format_party(&event.from, &event.from_app), format_party(&event.to, &event.to_app));
+        let (from, to) = (format_owner(&event.from, &event.from_app), format_owner(&event.to, &event.to_app));
         let (what, why, at) =
             (feed::word(event.what), cause(event.cause), event.at.map_or(0, |at| at.seconds));
         writeln!(text, "  {at} {what}: [{from}] to [{to}] epoch {epoch} {why} by [{by}] as [{operation}]")
@@ -188,14 +190,14 @@ fn format_lease_event(place: LeaseCursor, events: &[LeaseEvent]) -> String {
 
 pub(crate) fn format_lease(lease: &Lease) -> String {
     let Lease { hub, epoch, since, by, version, policy, .. } = lease;
-    let (why, owner) = (cause(lease.cause), format_party(&lease.owner, &lease.app));
+    let (why, owner) = (cause(lease.cause), format_owner(&lease.owner, &lease.app));
     let mut text = format!(
         "lease {hub} version {version}: [{owner}] epoch {epoch} since {} {why} by [{by}]",
         since.seconds
     );
     if let Some(moving) = &lease.moving {
         let LeaseMove { epoch, by, operation, began, expires, .. } = moving;
-        let to = format_party(&moving.to, &moving.app);
+        let to = format_owner(&moving.to, &moving.app);
         let expires = expires.map_or_else(|| "never".to_owned(), |expires| expires.seconds.to_string());
         let (why, began) = (cause(moving.cause), began.seconds);
         write!(text, "\n  moves to [{to}] epoch {epoch} {why} by [{by}] as [{operation}] since {began}, expires {expires}")
@@ -247,7 +249,7 @@ pub(crate) fn format_lease(lease: &Lease) -> String {
 fn format_receipt(receipt: &LeaseChange) -> String {
     let LeaseChange { epoch, epoch_before, by, operation, began, ended, .. } = receipt;
     let (from, to) =
-        (format_party(&receipt.from, &receipt.from_app), format_party(&receipt.to, &receipt.to_app));
+        (format_owner(&receipt.from, &receipt.from_app), format_owner(&receipt.to, &receipt.to_app));
     let (why, began, ended) = (cause(receipt.cause), began.seconds, ended.seconds);
     let pause = receipt.pause_ms.map_or_else(String::new, |pause| format!(", {pause} ms without an owner"));
     let open = receipt.open.map_or_else(String::new, |OpenWork { activities, timers }| {

@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use engine::catalog::{self, GrantLease, LeaseCause, MoveLease, lease};
+use engine::catalog::{self, GrantLease, MoveLease, lease};
 use engine::id::HubId;
 use engine::partition::command::*;
 use engine::partition::effect::{Effect, Reply};
+use engine::partition::feed::command::LeaseCause;
 use engine::partition::view;
 use stateright::{Checker as _, Model, Property};
 

@@ -9,23 +9,18 @@ mod rows;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::{Failure, History, HistoryEvent, SCHEMA, Step, StepList, StepQuery, StepValue};
-use axum::Json as JsonBody;
-use axum::extract::State;
+use api::{Failure, History, HistoryEvent, ListSteps, SCHEMA, Step, StepList, StepQuery, StepValue};
 use engine::time::Timestamp;
 use operations::admin::convert::resolve_time;
-use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
 use self::fold::Fold;
 use super::instances::not_found;
 use crate::App;
-use crate::extract::{InstancePath, Params, page_size};
-use crate::permits::Need;
+use crate::adapter::route;
+use crate::extract::{InstancePath, page_size};
 use crate::problem::Problem;
-use crate::route_table::{Route, declare_routes, route};
-#[cfg(test)]
-use crate::stale_reads::AgeMax;
+use crate::route_table::Route;
 use crate::stale_reads::ReadMode;
 
 const PAGE_EVENTS: usize = 1_000;
@@ -39,27 +34,15 @@ const TRIES_MAX: usize = 3;
 const NUMBER_MAX: u64 = 1_000_000_000;
 
 pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        list => Need::Hub(Action::Read),
-    }
+    vec![route(list)]
 }
 
-/// Returns a page of an instance's steps, each with its input, output, attempts and duration.
-///
-/// Ten or more overlapping steps with the same name are one row, with a summary in `fan_out`.
-#[route(
-    get, path = "/api/v1/hubs/{hub}/instances/{id}/steps",
-    tag = "instances", operation_id = "listSteps",
-    params(("hub" = String, Path), ("id" = String, Path), StepQuery, AgeMax),
-    responses((status = 200, body = StepList))
-)]
 async fn list(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(query): Params<StepQuery>,
+    app: App,
+    ListSteps { hub, id, query }: ListSteps,
     read_mode: ReadMode,
-) -> Result<JsonBody<StepList>, Problem> {
-    app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
+) -> Result<StepList, Problem> {
+    let path = InstancePath::parse(hub, &id)?;
     let offset = query.offset.map(|it| it as u64);
     for (name, value) in [("step", query.step), ("fan_out", query.fan_out), ("offset", offset)] {
         if value > Some(NUMBER_MAX) {
@@ -82,7 +65,7 @@ async fn list(
         ))
     });
     let (steps, as_of) = read_mode.read(&app, steps).await?;
-    Ok(JsonBody(StepList { as_of, ..steps }))
+    Ok(StepList { as_of, ..steps })
 }
 
 /// `None` if the instance has started a new execution meanwhile.

@@ -27,6 +27,19 @@ pub(super) async fn signal(
     call: Call,
     request: proto::SignalEntityRequest,
 ) -> Result<proto::SignalEntityResponse, Status> {
+    let (entity, signal) = signal_command(&call, request)?;
+    match call.submit(entity.as_instance(), Command::SignalEntity(signal)).await? {
+        Reply::Done | Reply::Unchanged => Ok(proto::SignalEntityResponse {}),
+        Reply::Refused(refusal) => Err(status::refusal(refusal, entity.as_str())),
+        other @ (Reply::Started { .. } | Reply::Purged { .. }) => Err(status::unexpected(&other)),
+    }
+}
+
+/// Validates a signal.
+pub(super) fn signal_command(
+    call: &Call,
+    request: proto::SignalEntityRequest,
+) -> Result<(EntityId, SignalEntity), Status> {
     let entity = call.entity(&request.instance_id)?;
     let given = check_request(request.request_id)?;
     let repeat = call.request_id(entity.as_instance())?.or_else(|| repeat_of(&entity, &given));
@@ -38,7 +51,7 @@ pub(super) async fn signal(
         request_id: if given.is_empty() { call.fresh_id() } else { given },
         trace: request.parent_trace_context.and_then(convert::trace).map(Box::new),
     };
-    let command = Command::SignalEntity(SignalEntity {
+    let signal = SignalEntity {
         entity: entity.as_str().to_owned(),
         request: repeat,
         event: Box::new(HistoryEvent {
@@ -46,12 +59,10 @@ pub(super) async fn signal(
             timestamp: None,
             kind: Some(EventKind::EntityOperationSignaled(signaled)),
         }),
-    });
-    match call.submit(entity.as_instance(), command).await? {
-        Reply::Done | Reply::Unchanged => Ok(proto::SignalEntityResponse {}),
-        Reply::Refused(refusal) => Err(status::refusal(refusal, entity.as_str())),
-        other @ (Reply::Started { .. } | Reply::Purged { .. }) => Err(status::unexpected(&other)),
-    }
+        is_call: false,
+        caller: String::new(),
+    };
+    Ok((entity, signal))
 }
 
 fn check_request(id: String) -> Result<String, Status> {
@@ -97,7 +108,7 @@ pub(super) async fn query(
 ) -> Result<proto::QueryEntitiesResponse, Status> {
     let query = request.query.unwrap_or_default();
     let hub = call.hub().await?;
-    let from = cursor::read(query.continuation_token.as_deref(), EntityId::parse)?;
+    let from = cursor::read(hub.transferred_as(), query.continuation_token.as_deref(), EntityId::parse)?;
     let filter = EntitiesFilter {
         prefix: query.instance_id_starts_with.unwrap_or_default(),
         modified_from: query.last_modified_from.map(check::time),
@@ -110,7 +121,7 @@ pub(super) async fn query(
     let page = page.map_err(|error| status::unavailable(&error))?;
     Ok(proto::QueryEntitiesResponse {
         entities: page.items.into_iter().map(|(_, view)| metadata(view)).collect(),
-        continuation_token: page.next.map(cursor::write),
+        continuation_token: page.next.map(|it| cursor::write(hub.transferred_as(), it)),
     })
 }
 
@@ -120,7 +131,7 @@ pub(super) async fn clean_storage(
     request: proto::CleanEntityStorageRequest,
 ) -> Result<proto::CleanEntityStorageResponse, Status> {
     let hub = call.hub().await?;
-    let from = cursor::read(request.continuation_token.as_deref(), EntityId::parse)?;
+    let from = cursor::read(hub.transferred_as(), request.continuation_token.as_deref(), EntityId::parse)?;
     if !request.release_orphaned_locks {
         return Ok(proto::CleanEntityStorageResponse::default());
     }
@@ -128,7 +139,7 @@ pub(super) async fn clean_storage(
     let releases = bulk::each(&page.items, |(_, lock)| release_if_orphaned(&call, &hub, lock));
     let released = in_bulk(&hub, releases).await.map_err(status::in_part)?;
     Ok(proto::CleanEntityStorageResponse {
-        continuation_token: page.next.map(cursor::write),
+        continuation_token: page.next.map(|it| cursor::write(hub.transferred_as(), it)),
         empty_entities_removed: 0,
         orphaned_locks_released: released.into_iter().map(i32::from).sum(),
     })

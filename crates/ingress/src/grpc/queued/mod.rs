@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
-use node::queued::{QueueError, QueueRequest};
+use node::hub::queue_request::QueueRequest;
+use node::queued::QueueError;
 use runtime::observe::codes;
 use tonic::{Code, Status};
 
-use super::call::{Call, metadata_value};
+use super::call::Call;
+use super::origin::metadata_value;
 use super::rpc::Rpc;
 use super::status;
 

@@ -146,7 +146,7 @@ async fn rejected_version_is_reported_and_redelivered_with_backoff() {
         let back = proto::AbandonOrchestrationTaskRequest { completion_token: token };
         old.client.abandon_task_orchestrator_work_item(back).await.expect("taken back");
     }
-    let hub = bench.node.hub("default").await.expect("the hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("the hub");
     let abandoned = hub.dispatch().abandoned_items(3);
     assert_eq!((abandoned.len(), abandoned[0].most), (1, 3));
     drop(old);
@@ -175,7 +175,7 @@ async fn unregistered_task_goes_to_another_worker() {
         ..Default::default()
     });
     other.answer(&token, vec![failed]).await.expect("heard");
-    let hub = bench.node.hub("default").await.expect("the hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("the hub");
     assert!(hub.dispatch().queues().iter().any(|queue| !queue.taken && queue.name == "hello"));
 
     let mut own = bench.worker(everything()).await;
@@ -349,7 +349,7 @@ async fn a_rewound_instance_hands_its_workers_the_safe_events_only() {
     });
     worker.answer(&token, vec![fail]).await.expect("accepted");
     assert_eq!(bench.wait("a").await.orchestration_status, Shown::Failed as i32);
-    let hub = bench.node.hub("default").await.expect("the hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("the hub");
     let id = engine::id::InstanceId::parse("a").expect("an id");
     let rewind = Rewind { instance: "a".into(), ..Rewind::default() };
     hub.submit(&id, Command::Rewind(rewind)).await.expect("an answer");

@@ -34,7 +34,7 @@ impl Two {
             gateway
         });
         let leader = Bench::among(first).await;
-        leader.node.hub("default").await.expect("a hub");
+        leader.node.hubs().get_or_create("default").await.expect("a hub");
         cable.connect(LEADER, GATEWAY);
         let gateway = Bench::among(second).await;
         Self { leader, gateway, cable }
@@ -54,7 +54,8 @@ impl Two {
         let ticks = async {
             for _ in 0..3_000 {
                 ticker.tick().await;
-                node.open_hub_list()
+                node.hub_registry()
+                    .list()
                     .iter()
                     .for_each(|hub| hub.dispatch().tick(node.platform().clock.monotonic()));
             }
@@ -81,7 +82,7 @@ async fn ends(bench: &Bench, id: &str) -> proto::OrchestrationState {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_and_workers_of_a_node_without_replicas_are_served_through_another() {
     let two = Two::new().await;
-    let hub = two.gateway.node.hub("default").await.expect("the hub");
+    let hub = two.gateway.node.hubs().get_or_create("default").await.expect("the hub");
     let mut worker = two.gateway.worker(everything()).await;
     for id in ["a", "b", "c", "d"] {
         two.gateway.start(id, "hello").await;
@@ -122,7 +123,7 @@ async fn clients_and_workers_of_a_node_without_replicas_are_served_through_anoth
 async fn wait_through_a_gateway_returns_on_completion() {
     let two = Two::new().await;
     two.leader.start("a", "hello").await;
-    let hub = two.leader.node.hub("default").await.expect("the hub");
+    let hub = two.leader.node.hubs().get_or_create("default").await.expect("the hub");
     let client = two.gateway.client.clone();
     let waiting = tokio::spawn(async move {
         let request = proto::GetInstanceRequest { instance_id: "a".into(), get_inputs_and_outputs: true };
@@ -170,7 +171,7 @@ async fn item_abandoned_while_the_leader_is_unreachable_is_redelivered_on_reconn
     let mut worker = two.leader.worker(everything()).await;
     two.gateway.start("a", "hello").await;
     let (_, token) = worker.turn().await;
-    let hub = two.gateway.node.hub("default").await.expect("a hub");
+    let hub = two.gateway.node.hubs().get_or_create("default").await.expect("a hub");
     let token = hub.dispatch().token(&token).expect("one of ours");
     let route = hub.route(token.partition).expect("a partition");
     two.cut();
@@ -192,7 +193,7 @@ async fn response_whose_large_payload_is_lost_causes_redelivery() {
     two.gateway.start("a", "hello").await;
     let (_, token) = worker.turn().await;
     worker.answer(&token, vec![task("greet")]).await.expect("accepted");
-    let hub = two.gateway.node.hub("default").await.expect("a hub");
+    let hub = two.gateway.node.hubs().get_or_create("default").await.expect("a hub");
     let token = hub.dispatch().token(&worker.activity().await.1).expect("one of ours");
     let Work::Activity { key: activity } = token.work() else { panic!("{token:?} is no activity's") };
     let (epoch, execution, result) =
@@ -213,7 +214,7 @@ async fn response_whose_large_payload_is_lost_causes_redelivery() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_that_connects_while_the_leaders_hub_is_closed_gets_work_once_it_opens() {
     let two = Two::new().await;
-    let hub = two.leader.node.hub("default").await.expect("a hub");
+    let hub = two.leader.node.hubs().get_or_create("default").await.expect("a hub");
     hub.dispatch().close();
     let mut worker = two.gateway.worker(everything()).await;
     two.gateway.start("a", "hello").await;
@@ -313,7 +314,7 @@ async fn queued_events_arrive_once_and_in_order_even_if_one_was_already_applied(
     two.cable.swallow_outcomes(false);
     two.heal_links();
     let node = Arc::clone(&two.gateway.node);
-    queued::spawn(&node, node.tasks());
+    node::lifecycle::background::spawn_queue_sender(&node, node.tasks());
     let is_done = |write: &(u64, queued::Write, WriteStatus)| write.2 == WriteStatus::Ended(Ended::Done);
     let sent = async {
         while !node.queued().list().iter().all(is_done) {
@@ -336,7 +337,7 @@ async fn call_without_deduplication_has_an_unknown_outcome_after_session_loss() 
     let two = Two::new().await;
     two.cable.swallow_outcomes(true);
     let node = Arc::clone(&two.gateway.node);
-    let deleting = tokio::spawn(async move { node.delete_hub("default", "ann").await });
+    let deleting = tokio::spawn(async move { node.hub_admin().delete("default", "ann").await });
     let is_deleted = async || {
         let hubs = two.leader.node.catalog().hubs().await.expect("the catalog answers");
         hubs.iter().all(|hub| hub.deleted.is_some())

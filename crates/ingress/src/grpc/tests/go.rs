@@ -163,7 +163,7 @@ async fn work_unsupported_by_a_tokenless_worker_is_redelivered() {
         ..Default::default()
     };
     go.client.signal_entity(signal).await.expect("kept");
-    let hub = bench.node.hub("default").await.expect("the hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("the hub");
     let lacked = || hub.dispatch().queues().iter().filter(|queue| !queue.taken).count();
     while lacked() < 2 {
         tokio::select! {
@@ -177,5 +177,31 @@ async fn work_unsupported_by_a_tokenless_worker_is_redelivered() {
     assert!(kinds.iter().any(|work| matches!(work, Work::OrchestratorRequest(_))), "{kinds:?}");
     assert!(kinds.iter().any(|work| matches!(work, Work::EntityRequestV2(_))), "{kinds:?}");
     drop((go, python, hub));
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reuse_policy_replaces_from_version_1_and_refuses_before() {
+    let bench = Bench::new().await;
+    for (id, version, is_replaced) in
+        [("early", None, false), ("current", Some("durabletask-go/v1.0.0"), true)]
+    {
+        bench.start(id, "hello").await;
+        let replaceable_status = vec![Shown::Pending as i32, Shown::Terminated as i32];
+        let mut request = Request::new(proto::CreateInstanceRequest {
+            instance_id: id.into(),
+            name: "hello".into(),
+            orchestration_id_reuse_policy: Some(proto::OrchestrationIdReusePolicy {
+                replaceable_status,
+                action: 0,
+            }),
+            ..Default::default()
+        });
+        request.metadata_mut().insert("user-agent", "grpc-go/1.79.0".parse().expect("a header"));
+        if let Some(version) = version {
+            request.metadata_mut().insert("x-user-agent", version.parse().expect("a header"));
+        }
+        assert_eq!(bench.client.clone().start_instance(request).await.is_ok(), is_replaced, "{id}");
+    }
     bench.stop().await;
 }

@@ -349,7 +349,7 @@ async fn a_wait_ends_with_its_hub() {
     let (mut client, mut waits) = (bench.client.clone(), bench.client.clone());
     let get = proto::GetInstanceRequest { instance_id: "a".into(), get_inputs_and_outputs: false };
     let waiting = tokio::spawn(async move { waits.wait_for_instance_completion(get).await });
-    let hub = bench.node.hub("default").await.expect("it is there");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("it is there");
     while hub.watchers().count() == 0 {
         tokio::task::yield_now().await;
     }

@@ -88,7 +88,7 @@ impl Bench {
         };
         let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
         let node = Node::start(config, platform, metrics, Place::of(gateway)).await.expect("the node starts");
-        if node.is_one_of_several() {
+        if node.gateway().is_clustered() {
             node::lifecycle::background::spawn_member(&node, None);
         }
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -153,7 +153,7 @@ fn tick(node: &Arc<Node>) {
         let mut interval = tokio::time::interval(Duration::from_millis(20));
         while let Some(node) = node.upgrade() {
             let now = node.platform().clock.monotonic();
-            node.open_hub_list().iter().for_each(|hub| hub.dispatch().tick(now));
+            node.hub_registry().list().iter().for_each(|hub| hub.dispatch().tick(now));
             node.gateway().catch_up();
             drop(node);
             interval.tick().await;
@@ -251,7 +251,7 @@ async fn orchestration_with_an_activity_completes() {
     worker.answer(&token, vec![done("\"out\"")]).await.expect("a repeat of an accepted answer is fine");
     let late = worker.answer_activity(&activity_token, "1").await.expect_err("its instance has ended");
     assert_eq!(late.code(), Code::NotFound);
-    let hub = bench.node.hub("default").await.expect("the hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("the hub");
     hub.measure();
     let counted = hub.metrics();
     let counts = [&counted.started, &counted.turns, &counted.activities_completed, &counted.stale_answers];
@@ -396,9 +396,9 @@ async fn hub_is_closed_even_if_the_delete_call_is_cancelled() {
     let bench = Bench::new().await;
     bench.client.clone().hello(on_hub("old", ())).await.expect("the hub is there");
     // One poll starts the deletion. It is complete already only if this thread was descheduled meanwhile.
-    assert!(bench.node.delete_hub("old", "ann").now_or_never().is_none_or(|outcome| outcome.is_ok()));
+    assert!(bench.node.hub_admin().delete("old", "ann").now_or_never().is_none_or(|outcome| outcome.is_ok()));
     let closed = async {
-        while bench.node.open_hub_list().iter().any(|hub| hub.name() == "old") {
+        while bench.node.hub_registry().list().iter().any(|hub| hub.name() == "old") {
             tokio::task::yield_now().await;
         }
     };

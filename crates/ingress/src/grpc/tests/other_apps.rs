@@ -26,7 +26,7 @@ async fn wait_for_lease(hub: &Hub, is: impl Fn(&Lease) -> bool) -> Lease {
 async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     let bench = Bench::new().await;
     node::lifecycle::background::spawn_standalone(&bench.node);
-    let hub = bench.node.hub("default").await.expect("a hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("a hub");
     let mut unnamed = come(&bench, "").await.expect("no app is set");
     bench.start("a", "hello").await;
     let (_, early) = unnamed.turn().await;
@@ -35,7 +35,7 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     let app = Some("shop".to_owned());
     let hand_over =
         MoveLease { hub: hub.id().0, version, app, cause: 1, seconds_max: 30, ..MoveLease::default() };
-    bench.node.change_lease(Command::MoveLease(hand_over)).await.expect("the catalog answers");
+    bench.node.catalog().change_lease(Command::MoveLease(hand_over)).await.expect("the catalog answers");
     let lease = wait_for_lease(&hub, |lease| lease.app == "shop").await;
 
     let refused = come(&bench, "laptop").await.err().expect("the hub is another app's");
@@ -62,7 +62,7 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
 
     let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..lease.policy };
     let command = SetLeasePolicy { hub: hub.id().0, version: lease.version, policy, keeps_sites: false };
-    bench.node.change_lease(Command::SetLeasePolicy(command)).await.expect("the catalog answers");
+    bench.node.catalog().change_lease(Command::SetLeasePolicy(command)).await.expect("the catalog answers");
     wait_for_lease(&hub, |lease| lease.policy.other_apps() == OtherApps::StandBy).await;
     let waits = come(&bench, "laptop").await.expect("it may wait");
     drop((own, unnamed, waits, hub));

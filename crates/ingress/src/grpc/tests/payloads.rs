@@ -126,7 +126,7 @@ async fn values_exceeding_the_work_item_limit_block_the_instance_with_a_reason()
     worker.answer(&token, vec![task]).await.expect("accepted");
     let (_, token) = worker.activity().await;
     worker.answer_activity(&token, &"r".repeat(3 << 20)).await.expect("accepted");
-    let hub = bench.node.hub("default").await.expect("the hub");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("the hub");
     let id = InstanceId::parse("a").expect("an id");
     let reason = loop {
         let watch = hub.watch(&id, partition::watch::Until::Changed);

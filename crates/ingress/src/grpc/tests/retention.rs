@@ -33,7 +33,7 @@ async fn a_closed_stream_keeps_its_activity_unless_it_is_proxied_and_has_no_grac
         let token = close_while_running(&bench, header).await;
         let mut next = bench.worker(everything()).await;
         next.next().await;
-        let load = bench.node.hub("default").await.expect("the hub").dispatch().load();
+        let load = bench.node.hubs().get_or_create("default").await.expect("the hub").dispatch().load();
         assert_eq!((load.redelivered, load.workers), (redelivered, 1), "{header}");
         next.answer_activity(&token, "1").await.expect("accepted");
         drop(next);

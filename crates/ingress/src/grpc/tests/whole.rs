@@ -40,7 +40,7 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
             steps: vec![step.clone()],
             request: None,
         };
-        assert_eq!(node.apply_plan(plan).await.expect("an answer"), Reply::Noted);
+        assert_eq!(node.hub_admin().apply_plan(plan).await.expect("an answer"), Reply::Noted);
     };
     let wipe = async || {
         let wipe = proto::CreateTaskHubRequest { recreate_if_exists: true };
@@ -55,7 +55,7 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
     assert_eq!(wipe().await, Ok(()));
     assert!(bench.get("a").await.is_none());
 
-    node.delete_hub("default", "ann").await.expect("it is deleted");
+    node.hub_admin().delete("default", "ann").await.expect("it is deleted");
     set_cluster_settings(Lock::Locked).await;
     assert_eq!(wipe().await, Err(Code::FailedPrecondition));
     assert_eq!(node.catalog().approvals().await.expect("an answer"), [], "its removal was not tried");
@@ -116,7 +116,7 @@ async fn worker_filters_stay_within_the_hubs_memory_budget() {
         connect("x".repeat(engine::limits::NAME_BYTES_MAX + 1)).await.err(),
         Some(Code::InvalidArgument)
     );
-    let hub = bench.node.hub("default").await.expect("it is there");
+    let hub = bench.node.hubs().get_or_create("default").await.expect("it is there");
     let others = hub.reserve_filter_memory((128 << 20) - 2_000).expect("the budget is unused");
     let first = connect("x".repeat(engine::limits::NAME_BYTES_MAX)).await.expect("one fits the budget");
     assert_eq!(

@@ -5,9 +5,7 @@
 use engine::event::{ActionKind, FailureDetails};
 use engine::id::InstanceId;
 use engine::limits::{TURN_BYTES_MAX, VALUE_BYTES_MAX};
-use engine::partition::command::{
-    ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn, HOLDING_SINCE,
-};
+use engine::partition::command::{ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn};
 use engine::partition::effect::{Refusal, Reply};
 use node::Hub;
 use outlast_proto::durable_task as proto;
@@ -29,10 +27,6 @@ use crate::grpc::status;
 
 /// Maximum length of worker text quoted in a status, which is sent in a header.
 pub(super) const QUOTED_CHARS_MAX: usize = 1_000;
-/// First cluster version in which the id reuse policy covers sub-orchestrations.
-const CHILD_REUSE_SINCE: u32 = 5;
-/// First cluster version that stores the versions and patches of Dapr orchestrations.
-const PATCHES_SINCE: u32 = 5;
 
 /// An activity's outcome.
 pub(in crate::grpc) async fn complete_activity(
@@ -119,8 +113,7 @@ pub(in crate::grpc) async fn complete_turn(
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut answer);
     tally::count_turn(tally::connection(&call), &answer);
-    let can_hold = call.shared.node.gateway().agreed().cluster_version() >= HOLDING_SINCE;
-    let is_inferred = go::find_in_turn(&hub, &call.peer.latest, &mut answer, can_hold);
+    let is_inferred = go::find_in_turn(&hub, &call.peer.latest, &mut answer);
     let sender = if is_inferred { Sender::Unproven(&call) } else { Sender::Unary(&call) };
     match settle_turn(&call.shared, &hub, sender, answer).await {
         // Since 1.13, the SDK closes its stream when a turn is rejected, which would rerun all its running activities.
@@ -180,17 +173,9 @@ pub(super) fn check_turn(
     if sender.resends_events(&answer) {
         turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
     }
-    let cluster_version = hub.cluster_version();
-    if answer.version.is_some() && cluster_version < PATCHES_SINCE {
-        return Err(give_up(
-            hub,
-            &token,
-            "orchestration versions and patches need cluster version 5; finish the upgrade",
-        ));
-    }
-    let replaces_finished = cluster_version >= CHILD_REUSE_SINCE
-        && answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
-        && shared.node.id_reuse_policy(hub) == IdReusePolicy::ReplaceFinished;
+    let replaces_finished =
+        answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
+            && hub.id_reuse_policy(shared.node.config()) == IdReusePolicy::ReplaceFinished;
     let check = replay_check::of(sender, &answer, || hub.holds_instances());
     let quirks = sender.quirks(&answer, || hub.holds_instances());
     let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
@@ -207,7 +192,7 @@ pub(super) fn check_turn(
         replaces_finished,
         version: answer.version,
         quirks,
-        check: check.filter(|_| cluster_version >= HOLDING_SINCE),
+        check,
         ..CompleteOrchestrationTurn::default()
     }));
     Ok(Some((token, command)))

@@ -27,7 +27,6 @@ use tonic::Status;
 use super::answers::{QUOTED_CHARS_MAX, abandon as abandon_item, answer_with, give_up, token};
 use super::{tally, turn, undeliverable, unregistered};
 use crate::grpc::call::Call;
-use crate::grpc::serve::Shared;
 use crate::grpc::{check, convert, status};
 
 /// A batch's outcome.
@@ -37,16 +36,12 @@ pub(in crate::grpc) async fn complete(
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let hub = call.hub().await?;
     tally::count_batch(tally::connection(&call), &answer);
-    let settled = settle(&call.shared, &hub, answer).await;
+    let settled = settle(&hub, answer).await;
     super::answers::worker_response(&call, &hub, settled)
 }
 
 /// Sends a batch's outcome to its partition, and returns once it is durable.
-pub(super) async fn settle(
-    shared: &Shared,
-    hub: &Hub,
-    answer: proto::EntityBatchResult,
-) -> Result<(), Status> {
+pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Result<(), Status> {
     let token = token(hub, &answer.completion_token)?;
     let (_, delivered, _) = handed_out(&token)?;
     let count = u32::try_from(answer.results.len()).unwrap_or(u32::MAX);
@@ -70,8 +65,7 @@ pub(super) async fn settle(
     let reuse =
         if hub.lets_entities_replace() { IdReusePolicy::ReplaceFinished } else { IdReusePolicy::Reject };
     let outcome = kept(answer, reuse);
-    match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().cluster_version(), outcome))
-    {
+    match outcome.and_then(check_targets) {
         Ok(outcome) => match undeliverable::check_batch(hub, &token, &outcome).await {
             Ok(()) => upload_payloads(hub, &token, outcome).await,
             Err(failure) => fail(hub, &token, failure).await,
@@ -80,17 +74,14 @@ pub(super) async fn settle(
     }
 }
 
-/// Fails a batch with a target id that is too long for `cluster_version`, because the engine would drop the action.
-fn check_targets(
-    cluster_version: u32,
-    batch: CompleteEntityBatch,
-) -> Result<CompleteEntityBatch, FailureDetails> {
+/// Fails a batch with an invalid target id, because the engine would drop the action.
+fn check_targets(batch: CompleteEntityBatch) -> Result<CompleteEntityBatch, FailureDetails> {
     let targets = batch.actions.iter().filter_map(|action| action.kind.as_ref()).map(|kind| match kind {
         OperationActionKind::Signal(signal) => &signal.entity,
         OperationActionKind::Start(start) => &start.instance,
     });
     for id in targets.filter(|id| !id.is_empty()) {
-        InstanceId::parse_in(cluster_version, id).map_err(|problem| invalid(problem.to_string()))?;
+        InstanceId::parse(id).map_err(|problem| invalid(problem.to_string()))?;
     }
     Ok(batch)
 }

@@ -88,7 +88,7 @@ fn messages(body: Incoming, shared: Arc<Shared>) -> Messages {
 }
 
 type Messages = BoxStream<'static, Result<FromWorker, Status>>;
-type Answering = Pin<Box<dyn Future<Output = Settled> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Settled> + Send>>;
 
 /// One worker's stream.
 struct Work {
@@ -101,7 +101,7 @@ struct Work {
     shared: Arc<Shared>,
     /// The worker's address and SDK.
     worker: String,
-    answering: FuturesUnordered<Answering>,
+    answering: FuturesUnordered<ResponseFuture>,
     unsettled: PendingResponses,
     /// Rejections not yet sent to the worker.
     refused: Vec<Refusal>,
@@ -210,7 +210,7 @@ impl Work {
         }
         for answer in batches {
             tally::count_batch(&self.items.connection, &answer);
-            results.add_entity_batch(Arc::clone(&self.shared), answer);
+            results.add_entity_batch(answer);
         }
         self.answering.extend(results.finish());
         for token in returned {

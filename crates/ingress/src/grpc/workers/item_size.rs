@@ -4,13 +4,13 @@ use partition::dispatch::{ITEM_BYTES_MAX, parse_item_bytes};
 use runtime::observe::codes;
 use tonic::Status;
 
-use crate::grpc::call::Call;
+use crate::grpc::origin::Origin;
 use crate::grpc::status;
 
 const METADATA: &str = "outlast-max-work-item";
 
 /// `None` if the limit is unknown.
-pub(super) fn limit_of(call: &Call) -> Result<Option<u32>, Status> {
+pub(super) fn limit_of(call: &Origin) -> Result<Option<u32>, Status> {
     if let Some(value) = call.metadata.get(METADATA) {
         let bytes = parse_item_bytes(METADATA, &String::from_utf8_lossy(value.as_bytes()));
         return bytes.map(Some).map_err(|why| status::invalid(&codes::METADATA_INVALID, why));

@@ -7,6 +7,7 @@
 //! - `turn`, `message_limit`, `undeliverable`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
 //! - `unregistered`: tasks that a worker has not registered. `replay_check`: signs of incompatible code.
+//! - `code_check`: replays histories on a candidate worker, without a node.
 //! - `tokenless` (Java, Go), `dapr`, `dotnet`, `older_form`, `rewrite`: SDK compatibility.
 //!
 //! `dispatch` assigns the work, and the partition decides whether a response is still current.
@@ -14,6 +15,7 @@
 pub(super) mod answers;
 pub(super) mod batch;
 pub(super) mod batched;
+pub mod code_check;
 pub(super) mod dapr;
 pub(super) mod dotnet;
 pub(super) mod invalid_utf8;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{Lease, Party};
+use engine::catalog::{Lease, LeaseOwner};
 use node::Hub;
 use node::events::lease::publish_rejected_worker;
 use partition::dispatch::{Worker, WorkerAdmission};
@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use crate::grpc::status;
 
 /// Admits a worker, or returns the reason for rejecting it.
-pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<(), Status> {
+fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration, refusal: Code) -> Result<(), Status> {
     // Safe to admit before the lease is known: only the owner's workers get work.
     let Some(lease) = hub.lease().borrow().clone() else { return Ok(()) };
     let welcome = WorkerAdmission::of(&lease, &worker.app);
@@ -39,7 +39,7 @@ pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<
             (worker.site.clone(), worker.app.clone()),
         ));
     }
-    Err(status::coded(&codes::WORKER_OF_ANOTHER_APP, Code::FailedPrecondition, message))
+    Err(status::coded(&codes::WORKER_OF_ANOTHER_APP, refusal, message))
 }
 
 /// An admitted worker, which may be rejected later if the hub changes owner.
@@ -49,6 +49,8 @@ pub(super) struct AdmittedWorker {
     pub(super) worker: Worker,
     /// Timestamps rejections.
     pub(super) clock: Arc<dyn Clock>,
+    /// A status that the worker's SDK logs and retries.
+    pub(super) refusal: Code,
 }
 
 impl AdmittedWorker {
@@ -62,19 +64,19 @@ impl AdmittedWorker {
             .is_some_and(|lease| WorkerAdmission::of(lease, &self.worker.app) == WorkerAdmission::Refused)
     }
 
-    /// Repeats the admission check.
+    /// Checks its admission.
     pub(super) fn receive(&self) -> Result<(), Status> {
-        receive(&self.hub, &self.worker, self.clock.monotonic())
+        receive(&self.hub, &self.worker, self.clock.monotonic(), self.refusal)
     }
 }
 
 fn named(hub: &str, lease: &Lease, worker: &Worker) -> String {
-    let owner = lease.party();
+    let owner = lease.lease_owner();
     match worker.app.as_str() {
         "" => format!("task hub {hub:?} is owned by {owner}, but this worker names no app"),
         app => {
-            let party = Party { site: &worker.site, app };
-            format!("task hub {hub:?} is owned by {owner}, but this worker belongs to {party}")
+            let requester = LeaseOwner { site: &worker.site, app };
+            format!("task hub {hub:?} is owned by {owner}, but this worker belongs to {requester}")
         }
     }
 }

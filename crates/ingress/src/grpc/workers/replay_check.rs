@@ -13,7 +13,8 @@ use outlast_proto::durable_task::OrchestrationStatus;
 use super::tokenless::java;
 use super::turn;
 use super::wire::TurnAnswer;
-use crate::grpc::call::{Call, is_rust_sdk};
+use crate::grpc::call::is_rust_sdk;
+use crate::grpc::origin::Origin;
 
 /// Go and Java raise the error inside user code, which may wrap it. So may the Durable Functions host.
 const WRAPPED: [&str; 3] = [
@@ -28,9 +29,9 @@ const FAILURE_CHARS_MAX: usize = 1_000;
 /// The worker that sent a response.
 #[derive(Clone, Copy)]
 pub(super) enum Sender<'a> {
-    Unary(&'a Call),
+    Unary(&'a Origin),
     /// A Go worker that stopped before it echoed the token. Its turn can only be held, whatever the hub's policy.
-    Unproven(&'a Call),
+    Unproven(&'a Origin),
     /// A worker on the batched stream, with its description.
     Batched(&'a str),
 }

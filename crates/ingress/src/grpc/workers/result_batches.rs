@@ -16,7 +16,6 @@ use tonic::Status;
 
 use super::answers::{self, Checked};
 use super::batch;
-use crate::grpc::serve::Shared;
 
 /// Responses of one message that are now durable or refused.
 pub(super) struct Settled {
@@ -96,11 +95,10 @@ impl<'a> ResultBatches<'a> {
         }
     }
 
-    pub(super) fn add_entity_batch(&mut self, shared: Arc<Shared>, answer: EntityBatchResult) {
+    pub(super) fn add_entity_batch(&mut self, answer: EntityBatchResult) {
         let (hub, message, signed) = (Arc::clone(self.hub), self.message, answer.completion_token.clone());
-        self.futures.push(Box::pin(async move {
-            Settled::one(message, signed, batch::settle(&shared, &hub, answer).await)
-        }));
+        self.futures
+            .push(Box::pin(async move { Settled::one(message, signed, batch::settle(&hub, answer).await) }));
     }
 
     /// The futures that send the responses. Together they settle each of them once.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::Hub;
-use partition::dispatch::{RETENTION_SINCE, UNCONFIRMED_MAX};
-use peers::work::{Items, token_of};
+use partition::dispatch::UNCONFIRMED_MAX;
+use peers::gateway::work::{Items, token_of};
 use tokio::sync::watch;
 
 use crate::auth::loopback::is_forwarded;
@@ -23,17 +23,17 @@ use crate::grpc::serve::{Phase, Shared};
 const TRANSIT: Duration = Duration::from_secs(2);
 /// The wait for work that may well be lost.
 const DOUBTFUL_MAX: Duration = Duration::from_secs(30);
-/// The Go SDK either reconnects at once, or has cancelled its activities.
+/// The Go SDK before 1.0 either reconnects at once, or has cancelled its activities.
 const GO_RECONNECT_MAX: Duration = Duration::from_secs(3);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// What a connection shows about its workers.
 #[derive(Debug, Default)]
-pub(in crate::grpc) struct Liveness(watch::Sender<Signs>);
+pub(in crate::grpc) struct Liveness(watch::Sender<ConnectionActivity>);
 
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
-struct Signs {
+struct ConnectionActivity {
     is_proxy: bool,
     is_closed: bool,
     streams_opened: u64,
@@ -45,7 +45,7 @@ struct Signs {
 
 impl Liveness {
     pub(in crate::grpc) fn set_proxy(&self, is_proxy: bool) {
-        self.0.send_modify(|signs| signs.is_proxy = is_proxy);
+        self.0.send_modify(|activity| activity.is_proxy = is_proxy);
     }
 
     pub(in crate::grpc) fn on_unauthenticated(&self, rpc: Rpc) {
@@ -56,13 +56,13 @@ impl Liveness {
                 | Rpc::AbandonTaskActivityWorkItem
                 | Rpc::AbandonTaskEntityWorkItem
         );
-        self.0.send_modify(|signs| {
-            signs.rejected_calls += 1;
-            signs.rejected_results += u64::from(is_result);
+        self.0.send_modify(|activity| {
+            activity.rejected_calls += 1;
+            activity.rejected_results += u64::from(is_result);
         });
     }
 
-    fn signs(&self) -> Signs {
+    fn activity(&self) -> ConnectionActivity {
         *self.0.borrow()
     }
 }
@@ -72,7 +72,7 @@ pub(in crate::grpc) struct OpenConnection(pub(in crate::grpc) Arc<Peer>);
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        self.0.liveness.0.send_modify(|signs| signs.is_closed = true);
+        self.0.liveness.0.send_modify(|activity| activity.is_closed = true);
     }
 }
 
@@ -89,7 +89,7 @@ pub(super) enum StreamEnd {
 
 /// When an SDK finishes the work of an ended stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Finishes {
+enum SdkDrainMode {
     Always,
     IfItReconnects,
     /// It stops gracefully with its stream open, so closing that is an abort.
@@ -99,23 +99,23 @@ enum Finishes {
 
 /// The facts that decide how long an ended stream keeps its work.
 #[derive(Debug, Clone, Copy)]
-struct Terms {
-    finishes: Finishes,
+struct GracePolicy {
+    finishes: SdkDrainMode,
     /// `work.proxy_grace`, if the worker is behind a proxy.
     proxy_grace: Option<Duration>,
     end: StreamEnd,
     /// From its last item to its end.
     idle: Duration,
     /// `rejected_results` as of the stream's start; the rest as of its end.
-    before: Signs,
+    before: ConnectionActivity,
 }
 
-impl Terms {
+impl GracePolicy {
     /// The longest wait for the worker's next result.
-    fn wait_max(&self, now: Signs) -> Duration {
+    fn wait_max(&self, now: ConnectionActivity) -> Duration {
         let is_expired = self.end == StreamEnd::TokenExpired;
-        let is_dropped =
-            self.finishes == Finishes::Never || self.finishes == Finishes::IfServerEnded && !is_expired;
+        let is_dropped = self.finishes == SdkDrainMode::Never
+            || self.finishes == SdkDrainMode::IfServerEnded && !is_expired;
         if is_dropped || self.end == StreamEnd::Dismissed {
             return Duration::ZERO;
         }
@@ -129,7 +129,7 @@ impl Terms {
         let may_hide_loss = !is_expired && self.idle < TRANSIT && has_stream;
         if now.is_closed {
             Duration::ZERO
-        } else if self.finishes == Finishes::IfItReconnects && !has_reconnected && !has_stream {
+        } else if self.finishes == SdkDrainMode::IfItReconnects && !has_reconnected && !has_stream {
             GO_RECONNECT_MAX
         } else if now.rejected_results > self.before.rejected_results || is_locked_out || may_hide_loss {
             DOUBTFUL_MAX
@@ -147,41 +147,42 @@ pub(super) struct Attachment {
     hub: Arc<Hub>,
     shared: Arc<Shared>,
     peer: Arc<Peer>,
-    terms: Terms,
+    grace_policy: GracePolicy,
     sent_at: Duration,
 }
 
 impl Attachment {
-    pub(super) fn new(call: &Call, hub: Arc<Hub>, items: Items) -> Self {
+    pub(super) fn new(call: &Call, hub: Arc<Hub>, items: Items, is_early_go: bool) -> Self {
         let finishes = if call.metadata.contains_key("outlast-keeps-work") {
-            Finishes::IfServerEnded
+            SdkDrainMode::IfServerEnded
         } else if is_rust_sdk(&call.metadata) || call.metadata.contains_key("outlast-history") {
             // Earlier Rust SDKs and Durable Functions providers discard queued items with their stream.
-            Finishes::Never
-        } else if call.is_go() {
-            Finishes::IfItReconnects
+            SdkDrainMode::Never
+        } else if is_early_go {
+            SdkDrainMode::IfItReconnects
         } else {
-            Finishes::Always
+            SdkDrainMode::Always
         };
-        call.peer.liveness.0.send_modify(|signs| signs.streams_opened += 1);
-        let before = call.peer.liveness.signs();
+        call.peer.liveness.0.send_modify(|activity| activity.streams_opened += 1);
+        let before = call.peer.liveness.activity();
         let is_proxied = before.is_proxy || is_forwarded(call.metadata.as_ref());
         if is_proxied {
             items.expect_responses_anywhere();
         }
         let proxy_grace = is_proxied.then(|| call.shared.node.config().work.proxy_grace);
-        let terms = Terms { finishes, proxy_grace, end: StreamEnd::Closed, idle: Duration::ZERO, before };
+        let grace_policy =
+            GracePolicy { finishes, proxy_grace, end: StreamEnd::Closed, idle: Duration::ZERO, before };
         let (shared, peer) = (Arc::clone(&call.shared), Arc::clone(&call.peer));
-        Self { items, hub, shared, peer, terms, sent_at: Duration::ZERO }
+        Self { items, hub, shared, peer, grace_policy, sent_at: Duration::ZERO }
     }
 
     pub(super) fn is_proxied(&self) -> bool {
-        self.terms.proxy_grace.is_some()
+        self.grace_policy.proxy_grace.is_some()
     }
 
     /// Whether the worker's SDK may discard items that it has not read when its stream ends.
     pub(super) fn may_discard_unread(&self) -> bool {
-        matches!(self.terms.finishes, Finishes::Always | Finishes::IfItReconnects)
+        matches!(self.grace_policy.finishes, SdkDrainMode::Always | SdkDrainMode::IfItReconnects)
     }
 
     pub(super) fn on_sent(&mut self) {
@@ -196,17 +197,16 @@ impl Attachment {
 
     /// Disconnects the worker, now or once it has finished its running work.
     pub(super) fn end(mut self, end: StreamEnd) {
-        self.peer.liveness.0.send_modify(|signs| signs.streams_ended += 1);
-        let signs = self.peer.liveness.signs();
-        let before = Signs { rejected_results: self.terms.before.rejected_results, ..signs };
-        self.terms = Terms { end, idle: self.now().saturating_sub(self.sent_at), before, ..self.terms };
+        self.peer.liveness.0.send_modify(|activity| activity.streams_ended += 1);
+        let activity = self.peer.liveness.activity();
+        let before =
+            ConnectionActivity { rejected_results: self.grace_policy.before.rejected_results, ..activity };
+        self.grace_policy =
+            GracePolicy { end, idle: self.now().saturating_sub(self.sent_at), before, ..self.grace_policy };
         let node = &self.shared.node;
-        let is_supported =
-            !node.is_one_of_several() || node.gateway().agreed().cluster_version() >= RETENTION_SINCE;
         // In a cluster, an item stops counting before its result has reached the leader.
-        let may_have_work = node.is_one_of_several() || self.items.running() > 0;
-        if is_supported
-            && !self.terms.wait_max(signs).is_zero()
+        let may_have_work = node.gateway().is_clustered() || self.items.running() > 0;
+        if !self.grace_policy.wait_max(activity).is_zero()
             && may_have_work
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
@@ -226,7 +226,9 @@ impl Attachment {
             }
             // The last results may not have reached their leaders yet.
             let limit = if running == 0 { DOUBTFUL_MAX } else { Duration::MAX };
-            if now.saturating_sub(since) >= self.terms.wait_max(self.peer.liveness.signs()).min(limit) {
+            if now.saturating_sub(since)
+                >= self.grace_policy.wait_max(self.peer.liveness.activity()).min(limit)
+            {
                 return;
             }
             tokio::select! {
@@ -248,36 +250,39 @@ mod tests {
 
     #[test]
     fn the_wait_follows_the_evidence_that_the_worker_has_its_work() {
-        let open = Signs::default();
-        let (closed, back) = (Signs { is_closed: true, ..open }, Signs { streams_opened: 1, ..open });
-        let stopped = Terms {
-            finishes: Finishes::Always,
+        let open = ConnectionActivity::default();
+        let (closed, back) = (
+            ConnectionActivity { is_closed: true, ..open },
+            ConnectionActivity { streams_opened: 1, ..open },
+        );
+        let stopped = GracePolicy {
+            finishes: SdkDrainMode::Always,
             proxy_grace: None,
             end: StreamEnd::Closed,
             idle: Duration::ZERO,
             before: open,
         };
-        let expired = Terms { end: StreamEnd::TokenExpired, ..stopped };
-        let go = Terms { finishes: Finishes::IfItReconnects, idle: TRANSIT, ..stopped };
-        for (terms, signs, wait) in [
+        let expired = GracePolicy { end: StreamEnd::TokenExpired, ..stopped };
+        let go = GracePolicy { finishes: SdkDrainMode::IfItReconnects, idle: TRANSIT, ..stopped };
+        for (grace_policy, activity, wait) in [
             (stopped, open, UNCONFIRMED_MAX),
             (stopped, closed, Duration::ZERO),
             (stopped, back, DOUBTFUL_MAX),
             (go, open, GO_RECONNECT_MAX),
             (go, back, UNCONFIRMED_MAX),
-            (expired, Signs { rejected_calls: 1, ..back }, Duration::MAX),
-            (expired, Signs { rejected_calls: 1, ..open }, DOUBTFUL_MAX),
-            (expired, Signs { rejected_results: 1, ..back }, DOUBTFUL_MAX),
-            (expired, Signs { is_closed: true, ..back }, Duration::ZERO),
-            (Terms { end: StreamEnd::Dismissed, ..stopped }, back, Duration::ZERO),
-            (Terms { finishes: Finishes::IfServerEnded, ..stopped }, open, Duration::ZERO),
-            (Terms { finishes: Finishes::IfServerEnded, ..expired }, back, Duration::MAX),
-            (Terms { finishes: Finishes::Never, ..expired }, back, Duration::ZERO),
-            (Terms { proxy_grace: Some(Duration::ZERO), ..stopped }, open, Duration::ZERO),
-            (Terms { proxy_grace: Some(TRANSIT), ..stopped }, closed, TRANSIT),
-            (Terms { proxy_grace: Some(Duration::ZERO), ..expired }, closed, UNCONFIRMED_MAX),
+            (expired, ConnectionActivity { rejected_calls: 1, ..back }, Duration::MAX),
+            (expired, ConnectionActivity { rejected_calls: 1, ..open }, DOUBTFUL_MAX),
+            (expired, ConnectionActivity { rejected_results: 1, ..back }, DOUBTFUL_MAX),
+            (expired, ConnectionActivity { is_closed: true, ..back }, Duration::ZERO),
+            (GracePolicy { end: StreamEnd::Dismissed, ..stopped }, back, Duration::ZERO),
+            (GracePolicy { finishes: SdkDrainMode::IfServerEnded, ..stopped }, open, Duration::ZERO),
+            (GracePolicy { finishes: SdkDrainMode::IfServerEnded, ..expired }, back, Duration::MAX),
+            (GracePolicy { finishes: SdkDrainMode::Never, ..expired }, back, Duration::ZERO),
+            (GracePolicy { proxy_grace: Some(Duration::ZERO), ..stopped }, open, Duration::ZERO),
+            (GracePolicy { proxy_grace: Some(TRANSIT), ..stopped }, closed, TRANSIT),
+            (GracePolicy { proxy_grace: Some(Duration::ZERO), ..expired }, closed, UNCONFIRMED_MAX),
         ] {
-            assert_eq!(terms.wait_max(signs), wait, "{terms:?} {signs:?}");
+            assert_eq!(grace_policy.wait_max(activity), wait, "{grace_policy:?} {activity:?}");
         }
     }
 }

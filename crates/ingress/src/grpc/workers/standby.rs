@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::dapr::work_items::DaprWorker;
 use super::stream::{PING, WorkItems, open};
+use super::tokenless::go::Go;
 use crate::grpc::call::Call;
 use crate::grpc::serve::Phase;
 use crate::grpc::status;
@@ -24,7 +25,7 @@ type Waiting = BoxStream<'static, Result<Bytes, Status>>;
 /// Whether a worker has to wait for the call's hub. Fails if the hub cannot be used for another reason.
 pub(in crate::grpc) async fn must_wait(call: &Call) -> Result<bool, Status> {
     call.authorize(Resource::Hub(call.hub_name()))?;
-    match call.shared.node.hub(call.hub_name()).await {
+    match call.shared.node.hubs().get_or_create(call.hub_name()).await {
         Ok(_) => Ok(false),
         Err(HubError::Standby(..) | HubError::Unconfirmed(_)) => Ok(true),
         Err(error) => Err(status::hub(&error)),
@@ -33,7 +34,7 @@ pub(in crate::grpc) async fn must_wait(call: &Call) -> Result<bool, Status> {
 
 /// Returns once this cluster serves the call's hub.
 pub(super) async fn until_owned(call: &Call) -> Result<(), Status> {
-    let mut changes = call.shared.node.hub_changes();
+    let mut changes = call.shared.node.hub_registry().changes();
     while must_wait(call).await? {
         tokio::select! {
             biased;
@@ -56,7 +57,7 @@ pub(in crate::grpc) async fn get_work_items(
     }
     let ping = match DaprWorker::of(&call, &request) {
         Some(DaprWorker::Declared) => Some(DaprWorker::PING),
-        None if !call.is_go() => Some(PING),
+        None if !Go::speaks(&call, &request) => Some(PING),
         Some(DaprWorker::Presumed) | None => None,
     };
     let parts = stream::try_unfold(Some((call, request)), move |waiting| next_part(waiting, ping));

@@ -23,9 +23,10 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::dapr::work_items::DaprWorker;
-use super::other_apps::{self, AdmittedWorker};
+use super::other_apps::AdmittedWorker;
 use super::retention::{Attachment, StreamEnd};
 use super::tokenless::Tokenless;
+use super::tokenless::go::Go;
 use super::{dotnet, item_size, older_form, tally};
 use crate::grpc::call::{Call, is_rust_sdk};
 use crate::grpc::serve::{Phase, Shared};
@@ -60,7 +61,7 @@ pub(super) async fn open(
     if *call.shared.phase.borrow() != Phase::Serving {
         return Err(Shared::stopping());
     }
-    let asks_for_nothing = request == proto::GetWorkItemsRequest::default();
+    let is_early_go = Go::speaks(&call, &request);
     let dapr = DaprWorker::of(&call, &request);
     let request = without_empty_filters(request, &call.metadata);
     let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
@@ -80,10 +81,14 @@ pub(super) async fn open(
     let hub = call.hub().await?;
     let tokenless = match dapr {
         Some(DaprWorker::Declared) => None,
-        Some(DaprWorker::Presumed) | None => Tokenless::of(&call, &hub, &mut worker, asks_for_nothing),
+        Some(DaprWorker::Presumed) | None => Tokenless::of(&call, &hub, &mut worker, is_early_go),
     };
     let clock = Arc::clone(&call.shared.node.platform().clock);
-    other_apps::receive(&hub, &worker, clock.monotonic())?;
+    // Go from 1.0 never reconnects after FAILED_PRECONDITION, so it would miss a later handover to its app.
+    let refusal = if call.is_go() && !is_early_go { Code::Aborted } else { Code::FailedPrecondition };
+    let guest = AdmittedWorker { hub, worker, clock, refusal };
+    guest.receive()?;
+    let AdmittedWorker { hub, worker, .. } = &guest;
     let too_many = |message| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, message);
     if hub.dispatch().workers() >= WORKERS_MAX {
         return Err(too_many(format!(
@@ -95,7 +100,7 @@ pub(super) async fn open(
         .ok_or_else(|| too_many("this task hub has reached its size limit for worker filters".into()))?;
     let (shared, over) = (Arc::clone(&call.shared), call.until_over());
     let lost_access = if call.has_jwt() { StreamEnd::TokenExpired } else { StreamEnd::Dismissed };
-    let attachment = Attachment::new(&call, Arc::clone(&hub), hub.connect(worker.clone()));
+    let attachment = Attachment::new(&call, Arc::clone(hub), hub.connect(worker.clone()), is_early_go);
     let mut ticker =
         tokio::time::interval(if attachment.is_proxied() { PROXIED_POLL_INTERVAL } else { POLL_INTERVAL });
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -107,7 +112,7 @@ pub(super) async fn open(
         connection,
         _stream: stream,
         attachment: Some(attachment),
-        guest: AdmittedWorker { hub, worker, clock },
+        guest,
         tokenless,
         dapr,
         read,
@@ -134,7 +139,7 @@ fn bytes_of(filter: &Filter) -> u32 {
 
 /// Three empty lists mean "no filtering": the .NET SDK sends them by default. The Rust SDK sends them only for a
 /// worker that has registered nothing, which must not receive work.
-fn without_empty_filters(
+pub(super) fn without_empty_filters(
     mut request: proto::GetWorkItemsRequest,
     metadata: &MetadataMap,
 ) -> proto::GetWorkItemsRequest {
@@ -144,7 +149,10 @@ fn without_empty_filters(
     request
 }
 
-fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) -> Result<Worker, Status> {
+pub(super) fn worker(
+    request: proto::GetWorkItemsRequest,
+    (site, app): (String, String),
+) -> Result<Worker, Status> {
     let streaming = proto::WorkerCapability::HistoryStreaming as i32;
     Ok(Worker {
         filter: request.work_item_filters.map_or(Ok(Filter::Everything), filter)?,
@@ -219,8 +227,8 @@ pub(in crate::grpc) struct WorkItems {
 
 impl WorkItems {
     /// Stops assigning new items to the worker.
-    pub(super) fn stop_deliveries(&self) {
-        self.attachment.iter().for_each(|attachment| attachment.items.stop_deliveries());
+    pub(super) fn stop_deliveries(&mut self) {
+        self.attachment.iter_mut().for_each(|attachment| attachment.items.stop_deliveries());
     }
 
     /// Ends the worker's attachment, unless it has ended already.

@@ -22,7 +22,8 @@ async fn replica_whose_snapshot_does_not_fit_is_relocated() {
     let notified = watch.wait_for(|layout| layout.absent.full.contains(&fourth.id));
     drop(tokio::time::timeout(TIMEOUT, notified).await.expect("it is chosen no more"));
     first.sees_replaced(fourth.id).await;
-    let is_reported = || fourth.node.findings().iter().any(|it| it.property == codes::ROWS_TOO_LARGE.id);
+    let is_reported =
+        || fourth.node.health.findings().iter().any(|it| it.property == codes::ROWS_TOO_LARGE.id);
     assert!(is_reported());
     fourth.disk.set_capacity(None);
     assert!(!is_reported());

@@ -12,7 +12,8 @@ impl Member {
             let mut ticker = tokio::time::interval(Duration::from_millis(20));
             loop {
                 ticker.tick().await;
-                let leaders = [0, 1].map(|partition| self.node.leader_of((hub, PartitionId(partition))));
+                let leaders =
+                    [0, 1].map(|partition| self.node.gateway.leader_of((hub, PartitionId(partition))));
                 if let [Some(one), Some(other)] = leaders
                     && one != other
                 {
@@ -48,7 +49,7 @@ async fn begin_large(hub: &Hub, number: usize) -> Result<Reply, Unavailable> {
         instance: format!("order-{number}"),
         execution: "e".repeat(32),
         name: "order".to_owned(),
-        input: Some("x".repeat(60_000)),
+        input: Some(runtime::testing::noise(1, 60_000)),
         ..StartOrchestration::default()
     };
     hub.submit(&instance(&start.instance), Command::StartOrchestration(start)).await
@@ -62,13 +63,13 @@ async fn leaders_are_balanced_and_can_be_moved_manually() {
     let [one, other] = third.sees_spread(hub.id()).await;
     // Put both leaders on one node, which the balancer would never do.
     let group = (hub.id(), PartitionId(0));
-    assert!(second.node.move_leader(group, other).await, "{other} takes over from {one}");
+    assert!(second.node.balancer.move_leader(group, other).await, "{other} takes over from {one}");
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
     for member in [first, second, third] {
         let route = member.node.gateway().route(group);
         tokio::time::timeout(TIMEOUT, route.until_at(other)).await.expect("every node learns of it");
     }
-    assert!(!second.node.move_leader(group, NodeId(9)).await, "there is no such node");
+    assert!(!second.node.balancer.move_leader(group, NodeId(9)).await, "there is no such node");
     end(&net, members, hub).await;
 }
 
@@ -83,7 +84,8 @@ async fn node_with_a_full_disk_yields_leadership_without_client_errors() {
     for number in 0..1_000 {
         let outcome = begin_large(&hub, number).await;
         assert!(matches!(outcome, Ok(Reply::Started { .. })), "order {number}: {outcome:?}");
-        let leaders = [0, 1].map(|partition| members[0].node.leader_of((hub.id(), PartitionId(partition))));
+        let leaders =
+            [0, 1].map(|partition| members[0].node.gateway.leader_of((hub.id(), PartitionId(partition))));
         if leaders.iter().all(|leader| leader.is_some_and(|leader| leader != full)) {
             break;
         }
@@ -143,8 +145,9 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     let leader = members.remove(leads.expect("one of them has just answered"));
     let node = &members[0].node;
     let mut watch = node.catalog().watch();
-    let raised =
-        watch.wait_for(|layout| layout.cluster_settings.cluster_version() == catalog::CLUSTER_VERSION);
+    let raised = watch.wait_for(|layout| {
+        layout.cluster_settings.cluster_version() == engine::cluster_version::CLUSTER_VERSION
+    });
     drop(tokio::time::timeout(TIMEOUT, raised).await.expect("all know request ids"));
     net.cable.swallow_outcomes(true);
     let dies = async {
@@ -155,7 +158,7 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
         net.cable.swallow_outcomes(false);
         leader.end(&net).await;
     };
-    let both = async { tokio::join!(node.create_hub("bills", (1, Mode::Conservative), "ann"), dies).0 };
+    let both = async { tokio::join!(node.hub_admin.create("bills", (1, Mode::Conservative), "ann"), dies).0 };
     drop(tokio::time::timeout(TIMEOUT, Box::pin(both)).await.expect("both end").expect("it is created"));
     let audit_events = node.catalog().audit_events(0, 100).await.expect("the catalog answers").audit_events;
     assert_eq!(

@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use engine::catalog::{Lease, LeaseCause, MoveLease};
+use engine::catalog::{CATALOG, Lease, MoveLease};
+use engine::partition::feed::command::LeaseCause;
 use partition::dispatch::{Filter, Names, PerKind, Worker};
 use partition::messages::Event;
 use partition::query;
@@ -11,7 +12,6 @@ use platform::clock::Clock as _;
 use super::work::{ends, tick, work};
 use super::*;
 use crate::leases::preflight::takes_all;
-use crate::replicas::opening::CATALOG;
 
 impl Member {
     /// Waits until a site owns the hub and no move is in progress.
@@ -35,7 +35,7 @@ impl Member {
     async fn become_leader(&self, hub: &Hub) {
         let leads = async {
             for partition in [0, 1].map(PartitionId) {
-                while !self.node.move_leader((hub.id(), partition), self.id).await {}
+                while !self.node.balancer.move_leader((hub.id(), partition), self.id).await {}
             }
         };
         tokio::time::timeout(TIMEOUT, leads).await.expect("it leads the hub");
@@ -45,7 +45,7 @@ impl Member {
     async fn takes_catalog_from(&self, others: [&Member; 2]) {
         let leads = async {
             let mut ticker = tokio::time::interval(Duration::from_millis(100));
-            while self.node.leader_of((CATALOG, PartitionId(0))) != Some(self.id) {
+            while self.node.gateway.leader_of((CATALOG, PartitionId(0))) != Some(self.id) {
                 for other in others {
                     let (replica_handle, address) =
                         other.node.registry.get(CATALOG, PartitionId(0)).expect("a replica");
@@ -129,8 +129,13 @@ async fn query_for_one_lease_does_not_return_the_others() {
     let net = Net::new();
     let member = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
     member.has_voters(1).await;
-    let hub =
-        member.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is created").id();
+    let hub = member
+        .node
+        .hub_admin
+        .create("later", (1, Mode::Conservative), "ann")
+        .await
+        .expect("it is created")
+        .id();
     let leases = member.node.catalog.query(query::Lease { hub }).await.unwrap();
     assert_eq!(leases.iter().map(|lease| lease.hub).collect::<Vec<_>>(), [hub.0]);
     member.end(&net).await;
@@ -194,7 +199,7 @@ async fn failback_checks_even_the_last_of_many_open_instances() {
             futures_util::future::try_join_all(started).await.expect("a leader takes them");
         }
     }
-    let (partitions, west) = (BTreeSet::from([first]), catalog::Party { site: "west", app: "" });
+    let (partitions, west) = (BTreeSet::from([first]), catalog::LeaseOwner { site: "west", app: "" });
     let of_all = || Worker::of_all(PerKind { turns: 1, activities: 1, batches: 1 }, "west");
     let turns = Names::from([("order".to_owned(), BTreeSet::new())]);
     let filter = Filter::Named { turns, activities: Names::new(), batches: Names::new() };

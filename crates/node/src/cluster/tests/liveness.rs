@@ -28,7 +28,7 @@ impl Member {
 
     async fn is_replaced_in(&self, layout: &Layout, lost: NodeId) -> bool {
         for placement in &layout.placements {
-            let members = self.node.members(placement.hub, placement.partition).await.unwrap_or_default();
+            let members = self.members(placement.hub, placement.partition).await.unwrap_or_default();
             let wanted = placement.replicas.iter().map(|replica| ReplicaId(replica.replica));
             let is_whole = placement.replicas.len() == 3 && members == Membership::of_voters(wanted);
             if !is_whole || placement.replicas.iter().any(|replica| replica.node == lost) {
@@ -131,8 +131,8 @@ async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_
     // The fourth node's registration is its first write to fail.
     let fourth = first.with_another(&net, 4).await;
     first.sees_replaced(third.id).await;
-    assert!(first.node.peer_handler.connected().contains(&third.id), "it stays reachable");
-    assert_eq!(first.node.last_known_layout().absent.failed, BTreeSet::from([third.id]));
+    assert!(first.node.detector.connected().contains(&third.id), "it stays reachable");
+    assert_eq!(first.node.layouts.cached().absent.failed, BTreeSet::from([third.id]));
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
 
     let Member { id, node, disk } = third;
@@ -166,13 +166,15 @@ async fn node_reachable_by_one_peer_is_not_unresponsive() {
     net.cable.cut(first.id, second.id);
     let notified = async {
         let mut ticker = tokio::time::interval(Duration::from_millis(20));
-        while !first.node.absent(&nodes).nodes.is_empty() || first.node.peer_handler.connected().len() > 1 {
+        while !first.node.detector.absent(&nodes).nodes.is_empty()
+            || first.node.detector.connected().len() > 1
+        {
             ticker.tick().await;
         }
     };
     tokio::time::timeout(TIMEOUT, notified).await.expect("the third reports the second as reachable");
-    third.node.report_connectivity();
-    assert!(first.node.absent(&nodes).nodes.is_empty());
+    third.node.status_reporter.report();
+    assert!(first.node.detector.absent(&nodes).nodes.is_empty());
     for member in [first, second, third] {
         member.end(&net).await;
     }
@@ -191,7 +193,7 @@ async fn failure_timeout_starts_at_node_loss_even_without_a_catalog() {
     }
     let counted = async {
         let mut ticker = tokio::time::interval(Duration::from_millis(20));
-        while first.node.peer_handler.silent() < 2 {
+        while first.node.detector.silent() < 2 {
             ticker.tick().await;
         }
     };
@@ -216,8 +218,8 @@ async fn health_conditions_are_visible_from_other_nodes() {
         }
     };
     let report = tokio::time::timeout(TIMEOUT, reported).await.expect("it is reported");
-    assert_eq!(report.about.subject.kind(), catalog::health::Kind::Node(second.id));
-    assert_eq!(report.about.property, runtime::observe::codes::PARTITION_HALTED.id);
+    assert_eq!(report.key.subject.kind(), catalog::health::Kind::Node(second.id));
+    assert_eq!(report.key.property, runtime::observe::codes::PARTITION_HALTED.id);
     assert!(report.remove_when_expired, "it clears when no longer reported");
     second.end(&net).await;
     first.end(&net).await;

@@ -1,7 +1,7 @@
 //! Tests of several nodes in one process, over links that can be cut: growth from one node, and node failure.
 
+mod cluster_version;
 mod disk_space;
-mod edition;
 mod evidence;
 mod leader_balance;
 mod lease;
@@ -20,8 +20,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use control::placer;
-use engine::catalog::{self, Mode, NodeState, RemoveNode, SetNodeState};
-use engine::catalog::{CreateCredential, Role};
+use engine::catalog::{self, CreateCredential, Mode, NodeState, RemoveNode, Role, SetNodeState};
 use engine::id::{InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, RaiseEvent, StartOrchestration};
 use engine::partition::effect::Reply;
@@ -79,7 +78,7 @@ async fn second_node_can_be_lost_without_reducing_availability() {
     let hub = first.hub().await;
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
     let second = first.with_another(&net, 2).await;
-    first.node.create_hub("later", (2, Mode::Conservative), "ann").await.expect("it is created");
+    first.node.hub_admin.create("later", (2, Mode::Conservative), "ann").await.expect("it is created");
     let mut watch = first.node.catalog().watch();
     let placed = watch.wait_for(|layout| {
         let is_whole = layout.nodes.len() == 2 && layout.placements.len() == 5;
@@ -116,7 +115,7 @@ async fn a_cluster_comes_back_after_all_its_nodes_were_down_at_once() {
         let mut ticker = tokio::time::interval(Duration::from_millis(50));
         loop {
             ticker.tick().await;
-            if let Ok(hub) = members[2].node.hub("orders").await
+            if let Ok(hub) = members[2].node.hubs.get_or_create("orders").await
                 && let Ok(Some(_)) = hub.instance(&instance("order-1"), false).await
             {
                 break;
@@ -145,13 +144,14 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
         roles: vec![Role::Viewer.into()],
         ..CreateCredential::default()
     };
-    let created = Access::default().change(&third.node, catalog::Command::CreateCredential(ann)).await;
+    let created =
+        Access::default().change(third.node.credentials(), catalog::Command::CreateCredential(ann)).await;
     assert_eq!(created, Ok(catalog::Reply::Noted));
     let disk = first.end(&net).await;
     second.end(&net).await;
     let third = start(&net, 3, third.end(&net).await).await;
     let (mut watch, access) = (third.node.catalog().watch(), Arc::new(Access::default()));
-    access.spawn(&third.node, third.node.tasks(), Refresh::FromStart);
+    access.spawn(third.node.credentials(), third.node.tasks(), Refresh::FromStart);
     let knows_ann = async {
         let mut ticker = tokio::time::interval(Duration::from_millis(20));
         while access.by_token("her token", engine::time::Timestamp::ZERO).is_err() {
@@ -160,7 +160,7 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
     };
     tokio::time::timeout(TIMEOUT, knows_ann).await.expect("it is cached");
     assert!(watch.layout().is_kept);
-    let hub = third.node.open_hub_named("orders").expect("the hub is open");
+    let hub = third.node.hub_registry.by_name("orders").expect("the hub is open");
     assert!((0..2).all(|partition| third.node.registry.get(hub.id(), PartitionId(partition)).is_some()));
     assert!(third.node.is_ready());
     // A second node restores the quorum of both the hub and the catalog.
@@ -187,8 +187,8 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
     }
     first.has_voters(3).await;
     // A deleted hub can be undeleted, so its replicas move too.
-    first.node.create_hub("old", (1, Mode::Conservative), "ann").await.expect("it is created");
-    first.node.delete_hub("old", "ann").await.expect("it is deleted");
+    first.node.hub_admin.create("old", (1, Mode::Conservative), "ann").await.expect("it is created");
+    first.node.hub_admin.delete("old", "ann").await.expect("it is deleted");
     let drain = SetNodeState { node: 1, state: NodeState::Draining.into(), version: None };
     let reply = first.node.catalog().propose(catalog::Command::SetNodeState(drain)).await.expect("a leader");
     assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
@@ -228,38 +228,38 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
 async fn replica_that_failed_to_open_is_not_recreated() {
     let net = Net::new();
     let disk = platform::fault::SimDisk::new(1);
-    let node = start(&net, 1, disk.clone()).await;
-    assert!(matches!(begin(&*node.hub().await, "order-1").await, Reply::Started { .. }));
-    node.node.delete_hub("orders", "ann").await.expect("it is deleted");
-    node.end(&net).await;
+    let member = start(&net, 1, disk.clone()).await;
+    assert!(matches!(begin(&*member.hub().await, "order-1").await, Reply::Started { .. }));
+    member.node.hub_admin.delete("orders", "ann").await.expect("it is deleted");
+    member.end(&net).await;
     for partition in 0..2 {
         let path = format!("/data/tables/hub-1-partition-{partition}.redb");
         assert!(disk.flip_bit(Path::new(&path), 0, 0), "there is a file");
     }
-    let node = start(&net, 1, disk).await;
-    node.node.undelete_hub("orders", "ann").await.expect("the catalog restores it");
-    let hub = node.hub().await;
-    let metrics = node.node.metrics();
+    let member = start(&net, 1, disk).await;
+    member.node.hub_admin.undelete("orders", "ann").await.expect("the catalog restores it");
+    let hub = member.hub().await;
+    let metrics = member.node.metrics();
     let halted = async {
         while metrics.partitions.halted.get() < 2 {
-            node.node.catalog().announce_change();
-            let mut watch = node.node.catalog().watch();
+            member.node.catalog().announce_change();
+            let mut watch = member.node.catalog().watch();
             watch.next_layout().await;
         }
     };
     tokio::time::timeout(TIMEOUT, halted).await.expect("it is counted");
     for _ in 0..3 {
-        node.node.catalog().announce_change();
-        let mut watch = node.node.catalog().watch();
+        member.node.catalog().announce_change();
+        let mut watch = member.node.catalog().watch();
         watch.next_layout().await;
     }
     assert_eq!(metrics.partitions.halted.get(), 2, "it is not tried again");
     assert!(
-        node.node.registry.all().iter().all(|(replica_handle, _)| replica_handle.hub != hub.id()),
+        member.node.registry.all().iter().all(|(replica_handle, _)| replica_handle.hub != hub.id()),
         "nothing was made in its place"
     );
     drop(hub);
-    node.end(&net).await;
+    member.end(&net).await;
     net.cable.unplug();
 }
 
@@ -275,7 +275,7 @@ async fn created_hub_that_cannot_open_yet_is_not_reported_as_unchanged() {
     for command in [delete, remove] {
         first.node.catalog().propose(command).await.expect("the catalog answers");
     }
-    let message = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
+    let message = first.node.hub_admin.create("orders", (1, Mode::Conservative), "ann").await.err();
     assert!(matches!(message, Some(HubError::Unavailable(Unavailable::Unknown))), "{message:?}");
     assert_eq!(first.node.catalog().hubs().await.expect("the catalog answers").len(), 1);
     first.node.stop().await.expect("an orderly stop");
@@ -289,9 +289,10 @@ async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
     first.has_voters(1).await;
     first.node.tasks().shut_down().await;
     // The reconciler yields after opening each replica, and reaches this hub before "orders".
-    let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
+    let mails =
+        first.node.hub_admin.create("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
     let node = Arc::clone(&first.node);
-    let mut round = Box::pin(async move { Driver::new(&node, None).round().await });
+    let mut round = Box::pin(async move { Driver::new(&node.executor, None).round().await });
     let half_way = std::future::poll_fn(|context| {
         assert!(round.as_mut().poll(context).is_pending(), "it pauses");
         first.node.registry.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))
@@ -302,9 +303,9 @@ async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
         while !first.node.catalog().hubs().await.expect("the catalog answers").iter().any(is_deleted) {}
         round.await.expect("the catalog answers");
     };
-    let both = async { tokio::join!(biased; first.node.delete_hub("orders", "ann"), continues).0 };
+    let both = async { tokio::join!(biased; first.node.hub_admin.delete("orders", "ann"), continues).0 };
     tokio::time::timeout(TIMEOUT, both).await.expect("both end").expect("it is deleted");
-    let found = first.node.known_hub("orders").await.err();
+    let found = first.node.hubs.get("orders").await.err();
     assert!(matches!(found, Some(HubError::Deleted(_))), "{found:?}");
     first.node.stop().await.expect("an orderly stop");
     net.cable.unplug();
@@ -315,11 +316,11 @@ async fn writes_to_a_deleted_hub_through_a_stale_node_survive_undelete() {
     let net = Net::new();
     let ([first, second, third], hub) = leader_balance::three(&net).await;
     drop(second.hub().await);
-    let does_not_follow = second.node.hub_sync.write().await;
-    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
+    let does_not_follow = second.node.hub_opener.sync_lock.write().await;
+    first.node.hub_admin.delete("orders", "ann").await.expect("it is deleted");
     assert!(matches!(begin(&*second.hub().await, "order-1").await, Reply::Started { .. }));
     drop(does_not_follow);
-    let back = first.node.undelete_hub("orders", "ann").await.expect("it is restored");
+    let back = first.node.hub_admin.undelete("orders", "ann").await.expect("it is restored");
     assert!(back.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(back);
     leader_balance::end(&net, [first, second, third], hub).await;
@@ -335,15 +336,15 @@ async fn hub_that_reuses_a_removed_hubs_name_is_distinct_on_all_nodes() {
         others.push(first.with_another(&net, number).await);
     }
     first.has_voters(3).await;
-    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
-    first.node.remove_hub("orders", "ann").await.expect("it is removed");
+    first.node.hub_admin.delete("orders", "ann").await.expect("it is deleted");
+    first.node.hub_admin.remove("orders", "ann").await.expect("it is removed");
     let new = first.hub().await;
     assert_ne!(new.id(), old.id());
     first.has_voters(3).await;
     for other in &others {
         let opened = async {
             let mut watch = other.node.catalog().watch();
-            while other.node.open_hub_named("orders").is_none_or(|hub| hub.id() != new.id())
+            while other.node.hub_registry.by_name("orders").is_none_or(|hub| hub.id() != new.id())
                 || other.node.registry.all().iter().any(|(replica_handle, _)| replica_handle.hub == old.id())
                 || other.node.registry.get(new.id(), PartitionId(1)).is_none()
             {
@@ -369,10 +370,11 @@ async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
     let second = first.with_another(&net, 2).await;
     for member in [&first, &second] {
         let mut watch = member.node.catalog().watch();
-        let raised =
-            watch.wait_for(|layout| layout.cluster_settings.cluster_version() == catalog::CLUSTER_VERSION);
+        let raised = watch.wait_for(|layout| {
+            layout.cluster_settings.cluster_version() == engine::cluster_version::CLUSTER_VERSION
+        });
         drop(tokio::time::timeout(TIMEOUT, raised).await.expect("both know it"));
-        assert_eq!(member.node.gateway().agreed().cluster_version(), catalog::CLUSTER_VERSION);
+        assert_eq!(member.node.gateway().cluster_version().get(), engine::cluster_version::CLUSTER_VERSION);
     }
     for member in [first, second] {
         member.end(&net).await;
@@ -383,10 +385,13 @@ async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_that_an_older_node_would_misread_does_not_reach_the_log() {
     let node = open(&Net::new(), (1, "none"), &platform::fault::SimDisk::new(1)).await;
-    node.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
+    node.catalog.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
+    let raise =
+        catalog::RaiseClusterVersion { to: engine::cluster_version::CLUSTER_VERSION_MIN, nodes: vec![1] };
+    node.catalog().propose(catalog::Command::RaiseClusterVersion(raise)).await.expect("the catalog answers");
     let entries = node.metrics().log.commits.get();
-    let create = catalog::CreateHub { placement: Some(Default::default()), ..Default::default() };
-    let outcome = node.catalog().propose(catalog::Command::CreateHub(create)).await;
+    let take_over = catalog::backup::TakeOver::default();
+    let outcome = node.catalog().propose(catalog::Command::TakeOver(take_over)).await;
     assert_eq!(outcome, Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder)));
     assert_eq!(node.metrics().log.commits.get(), entries);
     node.stop().await.expect("an orderly stop");

@@ -46,25 +46,25 @@ async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     let first = Arc::clone(&members[0].node);
     let mut watch = first.catalog().watch();
     let reported = watch.wait_for(|layout| {
-        layout.placements[0].replicas.len() == 3 && first.unfenceable(layout, &lost).is_empty()
+        layout.placements[0].replicas.len() == 3 && first.fences.unfenceable(layout, &lost).is_empty()
     });
     drop(tokio::time::timeout(TIMEOUT, reported).await.expect("the third reports its seed set"));
     // The third node is down while the partition is fenced.
     let third = members.remove(2);
     let disk = third.end(&net).await;
     let lineages = [(group, Lineage(2))].into_iter().collect();
-    let fenced = async { while first.fence(&lineages, &lost, &none).await.is_err() {} };
+    let fenced = async { while first.fences.fence(&lineages, &lost, &none).await.is_err() {} };
     tokio::time::timeout(TIMEOUT, fenced).await.expect("a quorum of seeds is up");
-    let (layout, unknown) = (first.layout().await.expect("a quorum"), [NodeId(9)].into());
+    let (layout, unknown) = (first.layouts.read().await.expect("a quorum"), [NodeId(9)].into());
     assert_eq!(layout.placements[0].fences(), lineages);
-    assert_eq!(first.unfenceable(&layout, &unknown), unknown, "it may remember any seed set");
-    first.fence(&lineages, &unknown, &unknown).await.expect("it is attested");
-    assert!(!first.peer_handler.is_broken(group.0, group.1), "the new lineage may open");
+    assert_eq!(first.fences.unfenceable(&layout, &unknown), unknown, "it may remember any seed set");
+    first.fences.fence(&lineages, &unknown, &unknown).await.expect("it is attested");
+    assert!(!first.replicas.closed.must_stay_closed(group.0, group.1), "the new lineage may open");
     drop(first);
     let closed = |member: &Member| member.node.registry.get(group.0, group.1).is_none();
     for member in &members {
         // A delayed node has no lease, and gets none until it has closed its replica.
-        assert!(!member.node.serves() || closed(member), "no node serves the old lineage");
+        assert!(!member.node.node_lease.serves() || closed(member), "no node serves the old lineage");
     }
     for member in &members {
         member.serves(true).await;

@@ -2,19 +2,21 @@
 
 use std::path::Path;
 
-use engine::catalog::AdminOp;
+use control::replicas::place_of;
+use engine::catalog::{AdminOp, CATALOG};
 use engine::id::HubId;
 use engine::partition::command::Terminate;
 use partition::messages::Event;
 use platform::Disk as _;
 use storage::{GroupKey, Recovered, Roster, Wal};
 
+use runtime::testing::noise;
+
 use super::leader_balance::{end, three};
 use super::*;
 use crate::catalog::access::audit_event;
-use crate::catalog::layout::VotersOf;
 use crate::doctor::{Finding, OverlayDisk, examine_on};
-use crate::replicas::opening::{CATALOG, place_of};
+use crate::replicas::inspector::VotersOf;
 
 fn keys(member: &Member) -> BTreeSet<GroupKey> {
     member.node.registry.all().iter().map(|(replica_handle, _)| replica_handle.key).collect()
@@ -42,7 +44,8 @@ impl Member {
         let caught_up = async {
             let mut ticker = tokio::time::interval(Duration::from_millis(20));
             loop {
-                let layout = self.node.layout_with_voters(&VotersOf::All, TIMEOUT).await.unwrap_or_default();
+                let layout =
+                    self.node.inspector.layout_with_voters(&VotersOf::All, TIMEOUT).await.unwrap_or_default();
                 let there = layout.placements.iter().flat_map(|it| &it.replicas).filter(|it| it.node == node);
                 let places = layout.placements.iter().map(|it| (it.hub, it.partition));
                 let lags: Vec<_> =
@@ -195,9 +198,9 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
     let mut watch = second.node.catalog().watch();
     let is_kept = watch.wait_for(|layout| !layout.nodes.is_empty());
     assert!(tokio::time::timeout(TIMEOUT, is_kept).await.expect("it gives up").is_kept);
-    assert!(second.node.follow_hubs().await.is_err(), "as after a plan");
+    assert!(second.node.hub_opener.follow_hubs().await.is_err(), "as after a plan");
     assert_eq!(keys(&second), before);
-    let found = second.node.known_hub("later").await.err();
+    let found = second.node.hubs.get("later").await.err();
     assert!(matches!(found, Some(HubError::Unavailable(_))), "it cannot know: {found:?}");
     assert!(
         second
@@ -209,7 +212,7 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
         "it would be lost"
     );
     assert!(
-        Access::default().submit(&second.node).await.is_err(),
+        Access::default().submit(second.node.credentials()).await.is_err(),
         "revoked credentials would be valid again"
     );
     first.end(&net).await;
@@ -365,10 +368,10 @@ async fn all_logs_recover_if_only_checkpointed_entries_are_corrupt() {
     check_all_is_back(&net, disks, &orders).await;
 }
 
-/// Starts instances with these numbers. Each input is the instance id repeated 50,000 times.
+/// Starts instances with these numbers. Each has another input of 350 kB.
 pub(super) async fn begin_large(hub: &Hub, numbers: std::ops::Range<u32>) {
-    for id in numbers.map(|number| format!("order-{number}")) {
-        let input = Some(id.repeat(50_000));
+    for number in numbers {
+        let (id, input) = (format!("order-{number}"), Some(noise(number.into(), 350_000)));
         let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
         hub.submit(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
     }
@@ -388,7 +391,7 @@ async fn snapshot_transfer_resumes_at_a_lost_part() {
     assert!(second.node.metrics().partitions.copied_bytes.get() >= 8 * 350_000, "the inputs are counted");
     first.end(&net).await;
     let found = second.hub().await.instance(&instance("order-7"), true).await.expect("another leads");
-    assert_eq!(found.and_then(|order| order.input), Some("order-7".repeat(50_000)));
+    assert_eq!(found.and_then(|order| order.input), Some(noise(7, 350_000)));
     second.end(&net).await;
     third.end(&net).await;
 }
@@ -467,11 +470,16 @@ async fn unopened_replica_is_removed_with_its_hub() {
     watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await;
     let halted = || first.node.metrics().partitions.halted.get();
     assert_eq!(halted(), 1);
-    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
-    first.node.remove_hub("orders", "ann").await.expect("it is removed");
+    first.node.hub_admin.delete("orders", "ann").await.expect("it is deleted");
+    first.node.hub_admin.remove("orders", "ann").await.expect("it is removed");
     assert_eq!((halted(), first.disk.contents(file)), (0, None));
     first.end(&net).await;
     net.cable.unplug();
+}
+
+/// A large value that is stored with this text in it.
+fn marked(text: &str) -> String {
+    text.to_owned() + &noise(1, 700_000)
 }
 
 /// Flips a bit in every occurrence of `text` in the hub's tables, and returns the affected partition.
@@ -491,7 +499,7 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     let net = Net { cache: "1MiB", ..Net::new() };
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
-    let (order, input) = (instance("order-1"), Some(INPUT.repeat(20_000)));
+    let (order, input) = (instance("order-1"), Some(marked(INPUT)));
     let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
     hub.submit(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
     // A terminated instance has no work left, so no leader reads it.
@@ -500,13 +508,13 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     // Pin the leader against balancing. During a transfer it would still appear to be here, and another replica would
     // send the snapshot.
     let group = (hub.id(), order.partition(2));
-    assert!(first.node.move_leader(group, first.id).await);
+    assert!(first.node.balancer.move_leader(group, first.id).await);
     // The new nodes receive snapshots, so by then the rows are in the table file and the log is compacted.
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     let before = keys(&first);
     assert_eq!(corrupt_rows_with(&first.disk, INPUT), group.1);
-    assert!(second.node.move_leader(group, first.id).await);
+    assert!(second.node.balancer.move_leader(group, first.id).await);
     assert_eq!(keys(&first), before, "nothing has read the row yet");
 
     let (_, address) = second.node.registry.get(group.0, group.1).expect("a replica");
@@ -515,7 +523,7 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     second.has_voters(3).await;
     third.end(&net).await;
     let found = hub.instance(&order, true).await.expect("the two new replicas are a quorum");
-    assert_eq!(found.and_then(|order| order.input), Some(INPUT.repeat(20_000)));
+    assert_eq!(found.and_then(|order| order.input), Some(marked(INPUT)));
     drop(hub);
     first.end(&net).await;
     second.end(&net).await;
@@ -527,7 +535,7 @@ const COLD: &str = "what nobody reads but the scrubber";
 /// A first node with a finished instance whose input exceeds the page cache.
 async fn first_with_cold_rows(net: &Net) -> Member {
     let first = start(net, 1, platform::fault::SimDisk::new(1)).await;
-    let (hub, order, input) = (first.hub().await, instance("order-1"), Some(COLD.repeat(20_000)));
+    let (hub, order, input) = (first.hub().await, instance("order-1"), Some(marked(COLD)));
     let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
     hub.submit(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
     let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
@@ -568,7 +576,7 @@ async fn sole_replica_reports_corruption_in_an_unread_row_and_keeps_serving() {
     tokio::time::timeout(TIMEOUT, found).await.expect("it is found");
     let conditions = runtime::health::standing(first.node.config(), &metrics);
     assert!(conditions.iter().any(|it| it.code.id == "OL-S014"), "{conditions:?}");
-    Driver::new(&first.node, None).round().await.expect("the catalog answers");
+    Driver::new(&first.node.executor, None).round().await.expect("the catalog answers");
     // A barrier: the leader replies only after handling all earlier messages.
     first.has_voters(1).await;
     assert_eq!((metrics.log.corrupted.get(), metrics.partitions.halted.get()), (1, 0));

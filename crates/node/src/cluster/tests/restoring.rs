@@ -20,8 +20,8 @@ async fn replicate(member: &Member, target: u32) {
 async fn alone_with_it(member: &Member) -> NodeId {
     let hub = member.hub().await.id();
     let alone = async || {
-        let members = member.node.members(hub, PartitionId(0)).await.ok()?;
-        let placement = member.node.layout().await.ok()?.placement(hub, PartitionId(0))?.clone();
+        let members = member.members(hub, PartitionId(0)).await.ok()?;
+        let placement = member.node.layouts.read().await.ok()?.placement(hub, PartitionId(0))?.clone();
         let [only] = placement.replicas.as_slice() else { return None };
         (members == Membership::of_voters([replication::ReplicaId(only.replica)])).then_some(only.node)
     };
@@ -75,7 +75,7 @@ async fn sole_replica_resumes_after_a_restart_once_its_move_target_is_abandoned(
     let nodes = vec![lost.id.0];
     lost.end(&net).await;
     until(async || {
-        let Ok(layout) = holder.node.layout().await else { return false };
+        let Ok(layout) = holder.node.layouts.read().await else { return false };
         let version = layout.placement(hub, PartitionId(0)).expect("it is placed").version;
         let place = PlaceReplicas { hub: hub.0, partition: 0, version, nodes: nodes.clone() };
         let placed = holder.node.catalog().propose(catalog::Command::PlaceReplicas(place)).await;
@@ -83,7 +83,7 @@ async fn sole_replica_resumes_after_a_restart_once_its_move_target_is_abandoned(
     })
     .await;
     let holder = start(&net, id.0, holder.end(&net).await).await;
-    until(async || holder.node.members(hub, PartitionId(0)).await.is_ok()).await;
+    until(async || holder.members(hub, PartitionId(0)).await.is_ok()).await;
     tokio::join!(holder.end(&net), other.end(&net));
     net.cable.unplug();
 }

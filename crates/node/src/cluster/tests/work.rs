@@ -51,7 +51,7 @@ pub(super) async fn tick(node: Arc<Node>) {
     loop {
         interval.tick().await;
         let now = node.platform().clock.monotonic();
-        node.open_hub_list().iter().for_each(|hub| hub.dispatch().tick(now));
+        node.hub_registry.list().iter().for_each(|hub| hub.dispatch().tick(now));
         node.gateway().catch_up();
     }
 }

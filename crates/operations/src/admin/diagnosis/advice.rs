@@ -9,6 +9,7 @@ use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{Lineage, PartitionId};
 use engine::recovery::{Condition, Refusal, Survivors};
 use node::cluster::outages::Quorum;
+use runtime::config::Config;
 
 use super::partitions::Survey;
 use super::{group_of, is_under_recovery, node_name};
@@ -30,11 +31,25 @@ const RECOVER_PARTITIONS: &str = "Only if the missing replicas are permanently l
 const NO_LEASE: &str = "The catalog has a leader, but most seed nodes are down, so node leases expire. Bring them back. \
     If a surviving node was being drained, resume it and join a new node.";
 
-fn step(advice: &str, command: impl Into<Option<String>>) -> NextStep {
+fn word(path: &Path) -> String {
+    api::shell_word(&std::path::absolute(path).as_deref().unwrap_or(path).to_string_lossy())
+}
+
+/// The flag that names a node's configuration file, if it has one.
+pub(crate) fn config_flag(config: &Config) -> String {
+    config.file.as_ref().map(|file| format!("--config {}", word(file))).unwrap_or_default()
+}
+
+/// The flags with which a command on a node's machine finds its data and its settings.
+pub(crate) fn node_flags(config: &Config) -> String {
+    format!("--data {} {}", word(&config.node.data_dir), config_flag(config)).trim_end().to_owned()
+}
+
+pub(crate) fn step(advice: &str, command: impl Into<Option<String>>) -> NextStep {
     NextStep { advice: advice.to_owned(), command: command.into() }
 }
 
-pub(super) fn for_removed_node() -> NextStep {
+pub(crate) fn for_removed_node() -> NextStep {
     let advice = "This node was removed, and the cluster continues without it. Ask one of its current nodes.";
     step(advice, "outlast explain OL-5017".to_owned())
 }
@@ -48,7 +63,7 @@ pub(super) fn next_steps(
     survey: &Survey<'_>,
     leaderless: &[&PlacementView],
     open: &[RecoveryJob],
-    data_dir: &Path,
+    config: &Config,
 ) -> Vec<NextStep> {
     let (layout, mut steps) = (survey.layout, Vec::from_iter(open.iter().map(of_recovery)));
     let mut lost = leaderless.to_vec();
@@ -66,9 +81,9 @@ pub(super) fn next_steps(
         steps.push(step(WAIT, None));
     }
     if lost.iter().all(|placement| lacks_only_verified_tails(survey, placement)) {
-        steps.push(step(END_RECOVERY, "outlast doctor --force-end-recovery --data DIR".to_owned()));
+        steps.push(step(END_RECOVERY, format!("outlast doctor --force-end-recovery {}", node_flags(config))));
     } else if first.hub == CATALOG {
-        steps.push(of_catalog(survey, first, data_dir));
+        steps.push(of_catalog(survey, first, config));
     } else if !layout.nodes.is_empty() {
         steps.extend(of_partitions(survey, &lost));
     }
@@ -101,24 +116,38 @@ fn has_no_data(survey: &Survey<'_>, placement: &PlacementView) -> bool {
         && matches!(survey.collected.survivors(placement).plan(), Err(Refusal::NoData | Refusal::OnlyWitness))
 }
 
-fn of_catalog(survey: &Survey<'_>, catalog: &PlacementView, data_dir: &Path) -> NextStep {
+fn of_catalog(survey: &Survey<'_>, catalog: &PlacementView, config: &Config) -> NextStep {
     if has_no_data(survey, catalog) {
-        return step(RESTORE_CLUSTER, "outlast cluster restore --from URL".to_owned());
+        return step(RESTORE_CLUSTER, restore_hint(survey, config));
     }
-    let (layout, data) = (survey.layout, api::shell_word(&data_dir.to_string_lossy()));
+    let layout = survey.layout;
     let unreachable = layout.absent.nodes.keys().filter(|node| !layout.absent.failed.contains(node));
-    let dead = Vec::from_iter(unreachable.map(|node| node_name(layout, *node)));
-    if dead.is_empty() || dead.len() + 1 < layout.nodes.len() {
-        return step(
-            RECOVER_SEVERAL,
-            format!("outlast cluster recover inspect --data {data} --out report.json"),
-        );
+    recover_catalog(
+        config,
+        &Vec::from_iter(unreachable.map(|node| node_name(layout, *node))),
+        layout.nodes.len(),
+    )
+}
+
+/// The command that prints the steps of a restore, or that rebuilds the catalog if no backup is known.
+fn restore_hint(survey: &Survey<'_>, config: &Config) -> String {
+    match survey.layout.hubs.iter().find(|it| it.deleted.is_none() && it.backup.is_enabled()) {
+        Some(hub) => format!("outlast cluster restore --from {}", api::shell_word(&hub.backup.url)),
+        None => format!("outlast cluster recover inspect {} --out report.json", node_flags(config)),
+    }
+}
+
+/// The first step of an offline recovery from the loss of the `dead` among so many nodes.
+pub(crate) fn recover_catalog(config: &Config, dead: &[String], nodes: usize) -> NextStep {
+    let flags = node_flags(config);
+    if dead.is_empty() || dead.len() + 1 < nodes {
+        return step(RECOVER_SEVERAL, format!("outlast cluster recover inspect {flags} --out report.json"));
     }
     let dead = api::shell_word(&dead.join(","));
-    let plan = format!(
-        "outlast cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json"
-    );
-    step(RECOVER_ALONE, plan)
+    step(
+        RECOVER_ALONE,
+        format!("outlast cluster recover plan {flags} --dead {dead} --accept-single-copy --out plan.json"),
+    )
 }
 
 fn of_partitions(survey: &Survey<'_>, lost: &[&PlacementView]) -> Vec<NextStep> {
@@ -172,11 +201,12 @@ fn of_recovery(job: &RecoveryJob) -> NextStep {
 mod tests {
     use std::time::Duration;
 
-    use engine::catalog::placement::Absence;
+    use engine::catalog::placement::UnresponsiveNode;
     use engine::id::NodeId;
     use engine::recovery::{Evidence, Membership, Position};
     use node::replicas::evidence::Collected;
     use node::testing::layout::layout;
+    use runtime::config::{Loader, Profile};
 
     use super::*;
 
@@ -184,7 +214,7 @@ mod tests {
     fn last_resort(group: usize, survivors: &[Condition]) -> NextStep {
         let (mut layout, mut collected) = (layout(), Collected::default());
         layout.placements[0].replicas = layout.placements[1].replicas.clone();
-        let absence = Absence { since: Duration::ZERO, replaced_at: None };
+        let absence = UnresponsiveNode { since: Duration::ZERO, replaced_at: None };
         layout.absent.nodes.extend((1..=3).skip(survivors.len()).map(|node| (NodeId(node), absence)));
         let reports = (1..).zip(survivors).map(|(id, condition)| Evidence {
             node: id,
@@ -197,7 +227,9 @@ mod tests {
         });
         collected.replicas.insert(group_of(&layout.placements[group]), reports.collect());
         let survey = Survey { layout: &layout, collected, lost: BTreeMap::new() };
-        let steps = next_steps(&survey, &[&layout.placements[group]], &[], "/it's data".as_ref());
+        let loader = Loader::new(Profile::Serve).flag("--data", "node.data_dir", "/it's data");
+        let config = Config { file: Some("/o.toml".into()), ..loader.load().unwrap().config };
+        let steps = next_steps(&survey, &[&layout.placements[group]], &[], &config);
         assert_eq!((steps.len(), &steps[0]), (2, &step(WAIT, None)));
         steps[1].clone()
     }
@@ -206,9 +238,13 @@ mod tests {
     fn the_last_resort_depends_on_what_survives() {
         use Condition::{Intact, Recovering, Unusable};
         for (group, survivors, command) in [
-            (0, &[Intact][..], r"outlast cluster recover plan --data '/it'\''s data' --dead n2,n3"),
+            (
+                0,
+                &[Intact][..],
+                r"outlast cluster recover plan --data '/it'\''s data' --config /o.toml --dead n2,n3",
+            ),
             (0, &[Intact, Unusable], "outlast cluster recover inspect"),
-            (0, &[Unusable], "outlast cluster restore"),
+            (0, &[Unusable], "outlast cluster recover inspect"),
             (0, &[Intact, Recovering], "outlast doctor --force-end-recovery"),
             (1, &[Recovering], "outlast partition recover orders 0 --dry-run"),
         ] {

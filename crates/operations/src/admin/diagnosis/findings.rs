@@ -23,9 +23,9 @@ const PANIC_WARNING: Duration = Duration::from_secs(3_600);
 pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
     let drills = super::from_catalog(Box::pin(crate::admin::drills::findings(node)));
     let (collected, jobs, drills) =
-        tokio::join!(biased; node.collect_evidence(&[], WAIT), running_jobs(node), drills);
+        tokio::join!(biased; node.inspector().collect_evidence(&[], WAIT), running_jobs(node), drills);
     let (layout, mut found) = (node.catalog().cached(), Vec::new());
-    for ((hub, partition), since) in node.lost_quorums() {
+    for ((hub, partition), since) in node.outage_detector().lost_quorums() {
         let detail = format!("quorum lost since {}; run `outlast recovery status`", time(since));
         found.push((
             Kind::Partition(hub, partition).into(),
@@ -34,7 +34,7 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
     }
     for (((hub, partition), on), panic) in collected.panics {
         let at = Duration::from_secs(panic.at);
-        if node.clock().wall().saturating_sub(at) < PANIC_WARNING {
+        if node.time().clock().wall().saturating_sub(at) < PANIC_WARNING {
             let detail = format!(
                 "at {} the replica on {} {}",
                 rfc3339::since_1970(at),
@@ -83,11 +83,11 @@ fn of_job(job: &RecoveryJob) -> (&'static codes::Code, String) {
 
 /// Puts the declared quorum losses first in a status, and withdraws the advice that needs a quorum.
 pub fn declare_quorum_loss(node: &Node, status: &mut NodeStatus) {
-    let lost = by_hub(&node.lost_quorums());
+    let lost = by_hub(&node.outage_detector().lost_quorums());
     if lost.is_empty() {
         return;
     }
-    let (layout, has_catalog) = (node.last_known_layout(), !lost.contains_key(&CATALOG));
+    let (layout, has_catalog) = (node.layouts().cached(), !lost.contains_key(&CATALOG));
     let mut superseded = vec![codes::NODE_SILENT.id, codes::PARTITION_LEADERLESS.id];
     if !has_catalog {
         superseded.extend([

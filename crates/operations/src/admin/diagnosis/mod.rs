@@ -1,8 +1,9 @@
 //! Diagnoses partitions from the reports of their replicas, without needing a quorum.
 //!
-//! `partitions` describes them, `advice` derives the next steps, and [`findings`] feeds status and health.
+//! `partitions` describes them, `advice` and `aftermath` derive the next steps, and [`findings`] feeds status and health.
 
-mod advice;
+pub(crate) mod advice;
+mod aftermath;
 pub mod findings;
 mod partitions;
 
@@ -13,6 +14,7 @@ use engine::catalog::PlacementView;
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::id::{NodeId, PartitionId};
 use engine::serving::Group;
+use futures_util::future::OptionFuture;
 use node::Node;
 use node::catalog::layout::Layout;
 use node::cluster::outages::active_placements;
@@ -20,6 +22,7 @@ use partition::messages::Unavailable;
 use peers::fail_fast;
 use runtime::observe::rfc3339;
 
+use self::aftermath::Aftermath;
 use self::partitions::Survey;
 use super::AdminError;
 use super::lookup::find_hub;
@@ -51,35 +54,42 @@ pub fn find_partition<'a>(
 
 /// Describes every replica of one partition.
 pub async fn dump(node: &Node, layout: &Layout, placement: &PlacementView) -> PartitionDiagnosis {
-    let collected = node.collect_evidence(&[group_of(placement)], WAIT).await;
-    Survey { layout, collected, lost: node.lost_quorums() }.describe(placement)
+    let collected = node.inspector().collect_evidence(&[group_of(placement)], WAIT).await;
+    Survey { layout, collected, lost: node.outage_detector().lost_quorums() }.describe(placement)
 }
 
 /// Describes the groups without a leader and the open recoveries, with the next steps.
 pub async fn status(node: &Node) -> RecoveryStatus {
     let (layout, recoveries) =
-        tokio::join!(biased; from_catalog(Box::pin(node.layout())), running_jobs(node));
-    let layout = &layout.unwrap_or_else(|| node.layout_last_known());
+        tokio::join!(biased; from_catalog(Box::pin(node.layouts().read())), running_jobs(node));
+    let layout = &layout.unwrap_or_else(|| node.layouts().last_accepted());
     let leaderless =
         Vec::from_iter(active_placements(layout).filter(|it| !layout.leaders.contains_key(&group_of(it))));
     let groups = Vec::from_iter(leaderless.iter().copied().map(group_of));
-    let survey =
-        Survey { layout, collected: node.collect_evidence(&groups, WAIT).await, lost: node.lost_quorums() };
-    let partitions = Vec::from_iter(leaderless.iter().map(|placement| survey.describe(placement)));
+    // A deleted hub needs no decision, unless it is undeleted.
+    let is_deleted =
+        |job: &RecoveryJob| layout.hubs.iter().any(|it| it.id.0 == job.hub && it.deleted.is_some());
+    let recoveries = recoveries.map(|jobs| Vec::from_iter(jobs.into_iter().filter(|job| !is_deleted(job))));
     let (open, me) = (recoveries.as_deref().unwrap_or_default(), node.gateway().me());
+    let aftermath =
+        OptionFuture::from(recoveries.is_some().then(|| Box::pin(aftermath::assess(node, layout, open))));
+    let (collected, aftermath) = tokio::join!(node.inspector().collect_evidence(&groups, WAIT), aftermath);
+    let Aftermath { has_frozen_hub, steps } = aftermath.unwrap_or_default();
+    let survey = Survey { layout, collected, lost: node.outage_detector().lost_quorums() };
+    let partitions = Vec::from_iter(leaderless.iter().map(|placement| survey.describe(placement)));
     let status = RecoveryStatus {
         schema: SCHEMA,
         node: node_name(layout, me),
-        as_of: rfc3339::since_1970(node.clock().wall()),
-        state: if layout.placements.is_empty() {
-            RecoveryState::Unknown
-        } else {
-            state(&survey, &groups, open)
+        as_of: rfc3339::since_1970(node.time().clock().wall()),
+        state: match state(&survey, &groups, open) {
+            _ if layout.placements.is_empty() => RecoveryState::Unknown,
+            RecoveryState::Ok if has_frozen_hub => RecoveryState::Frozen,
+            state => state,
         },
         nodes_down: layout.absent.nodes.keys().map(|id| node_name(layout, *id)).collect(),
         next: match node.gateway().is_removed() {
             true => vec![advice::for_removed_node()],
-            false => advice::next_steps(&survey, &leaderless, open, &node.config().node.data_dir),
+            false => [advice::next_steps(&survey, &leaderless, open, node.config()), steps].concat(),
         },
         partitions,
         recoveries: recoveries.map(|jobs| jobs.iter().map(open_recovery).collect()),

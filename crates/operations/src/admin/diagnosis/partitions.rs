@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{DataLossRisk, PartitionDiagnosis, ReplicaDiagnosis, ReplicaLog, ReplicaPanic};
-use engine::catalog::{PlacementView, ReplicaView, WITNESSES_FROM};
-use engine::id::NodeId;
+use engine::catalog::{PlacementView, ReplicaView};
+use engine::id::{NodeId, WITNESSES_FROM};
 use engine::recovery::{Condition, Evidence, Loss, Refusal, Role};
 use engine::serving::Group;
 use engine::time::Timestamp;

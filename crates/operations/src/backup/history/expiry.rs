@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ArchiveExpiry, ExpireRequest, ExpiryReceipt};
+use archive::erasure::Erasures;
 use archive::history::{Cause, History, Record, activity, expiry_time, is_pinned, objects_of};
 use archive::objects::Descriptor;
-use archive::stage::Meter;
-use archive::{Archive, Error, link, show_time};
+use archive::{Archive, Error, Meter, link, show_time};
 use engine::catalog::{AdminOp, HubView};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
+use node::Node;
 use node::catalog::access::audit_event;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
@@ -19,8 +20,8 @@ use prost::Message;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
-use super::{HubHistory, LocalCatalog};
-use crate::backup::{BackupService, Selector, is_in_use};
+use super::{HistoryReader, HubHistory, LocalCatalog};
+use crate::backup::{ObjectStores, Selector, is_in_use};
 
 /// Objects between two progress reports.
 const BATCH: usize = 4_000;
@@ -48,6 +49,7 @@ async fn reason_to_keep(
     (archive, descriptor): &(Archive, Descriptor),
     history: &History,
     catalog: &LocalCatalog,
+    erasures: &Erasures,
     is_named: bool,
 ) -> Result<Option<String>, Error> {
     let (user, end) = (user_of(&archive.id, history, catalog), history.end_of(&archive.id));
@@ -61,6 +63,7 @@ async fn reason_to_keep(
     // A hub that was superseded may have uploaded its last writes much later.
     let last = Timestamp::from(activity(archive).await?.at).max(end.unwrap_or(history.head()).time());
     let until = expiry_time(last, descriptor.keep_days.max(current));
+    let until = end.and_then(|it| erasures.expiry(it.time())).map_or(until, |due| until.min(due));
     Ok(if catalog.now < until && end.is_none() {
         Some(format!("cluster {} may still write it", descriptor.cluster))
     } else if catalog.now < until {
@@ -74,7 +77,15 @@ async fn reason_to_keep(
     })
 }
 
-impl BackupService {
+/// Deletes expired archives and catalog snapshots.
+#[derive(Debug, Clone)]
+pub struct Retention {
+    pub(in crate::backup) node: Arc<Node>,
+    pub(in crate::backup) stores: Arc<ObjectStores>,
+    pub(in crate::backup) histories: HistoryReader,
+}
+
+impl Retention {
     /// Deletes the named archives of a hub, or else those past the retention and undelete periods.
     pub fn expire<'a>(
         &'a self,
@@ -88,7 +99,7 @@ impl BackupService {
                 Selector { hub: hub.to_owned(), from: request.from.clone(), ..Selector::default() };
             let named = &request.archives;
             let mut found = match named.is_empty() {
-                true => self.history(&selector).await?,
+                true => self.histories.history(&selector).await?,
                 false => Box::pin(self.find_named(&selector, named)).await?,
             };
             self.stores.check_not_rehearsed(&found.url).await?;
@@ -118,7 +129,8 @@ impl BackupService {
 
     /// Includes lost archives, which only a name deletes: the operator may still put their descriptors back.
     async fn find_named(&self, selector: &Selector, named: &[String]) -> Result<HubHistory, OperationError> {
-        let mut found = self.all_histories(selector, &self.stores.local_catalog().await?).await?;
+        let mut found =
+            self.histories.all_histories(selector, &LocalCatalog::read(&self.node).await?).await?;
         let HubHistory { url, histories, .. } = &mut found;
         histories.find_lost(&self.stores.bucket(url)?, |_, id| named.iter().any(|it| it == id)).await?;
         for id in named {
@@ -137,7 +149,7 @@ impl BackupService {
     /// The archives that have lost their descriptor, and with it their retention period.
     async fn undescribed(&self, mut found: HubHistory) -> Result<Vec<ArchiveExpiry>, OperationError> {
         let described = Vec::from_iter(found.histories.archives.keys().cloned());
-        self.find_lost(&mut found).await?;
+        self.histories.find_lost(&mut found).await?;
         found.histories.archives.retain(|id, _| !described.contains(id));
         let kept = Some("its descriptor is lost; name it with --archive".to_owned());
         let planned = self.plan_expiry(&found, &[]).await?;
@@ -150,13 +162,17 @@ impl BackupService {
         named: &[String],
     ) -> Result<Vec<ArchiveExpiry>, OperationError> {
         let keep_days = found.histories.archives.values().map(|it| it.1.keep_days).max().unwrap_or_default();
-        let catalog = LocalCatalog { now: self.expiry_now(keep_days), ..self.stores.local_catalog().await? };
-        let mut planned = BTreeMap::new();
+        let catalog =
+            LocalCatalog { now: self.expiry_now(keep_days), ..LocalCatalog::read(&self.node).await? };
+        let (mut planned, mut erasures) = (BTreeMap::new(), Erasures::default());
+        if let Some((archive, descriptor)) = found.histories.archives.values().next() {
+            erasures = Erasures::load(&archive.bucket, &descriptor.hub.name).await?;
+        }
         for (id, opened) in &found.histories.archives {
             if let Some(history) = found.histories.of_archive(id)
                 && (named.is_empty() || named.contains(id))
             {
-                let kept = reason_to_keep(opened, history, &catalog, !named.is_empty()).await?;
+                let kept = reason_to_keep(opened, history, &catalog, &erasures, !named.is_empty()).await?;
                 let started = Timestamp::from(opened.1.started);
                 let (started_at, ended_at) =
                     (show_time(started), history.end_of(id).map(|it| show_time(it.time())));
@@ -188,7 +204,8 @@ impl BackupService {
         if !history.is_expired(id) {
             // If the store refuses deletes, the archive stays listed. No restore needs this object.
             store.delete(&format!("data/{id}/verified")).await?;
-            let (cause, at, cluster) = (Cause::Expired.into(), self.now().into(), descriptor.cluster.clone());
+            let (cause, at, cluster) =
+                (Cause::Expired.into(), self.node.time().time_of_day().into(), descriptor.cluster.clone());
             history.push(Record { cause, at, archive: id.to_owned(), cluster, ..Record::default() });
             if !history.save(&archive.bucket).await? {
                 let why = format!("the history of {:?} has just changed; run the command again", history.hub);
@@ -196,7 +213,7 @@ impl BackupService {
             }
         }
         if archive.bucket.open(id).await.is_err_and(|it| it.is_damage()) {
-            archive.bucket.describe(descriptor.clone()).await?;
+            archive::history::describe(&archive.bucket, descriptor.clone()).await?;
         }
         meter.expect(objects.iter().map(|it| it.1).sum());
         for batch in objects.chunks(BATCH) {
@@ -214,12 +231,24 @@ impl BackupService {
             return Ok(());
         }
         let selector = Selector { hub: view.name.clone(), ..Selector::default() };
-        let mut found = self.history(&selector).await?;
+        let mut found = self.histories.history(&selector).await?;
         found.histories.all.retain(|it| it.head().archive == own.id && it.claim.is_none());
         for ArchiveExpiry { archive, kept, .. } in self.plan_expiry(&found, &[]).await? {
             if kept.is_none() && found.histories.all.iter().any(|it| it.expires_automatically(&archive)) {
                 self.delete_archive(&mut found, &archive, &Meter::default()).await?;
                 tracing::info!(hub = view.name, archive, "a superseded archive has expired");
+            }
+        }
+        Box::pin(self.prune_erased(view, &found)).await
+    }
+
+    /// Keeps the date of an erasure in an archive that was superseded afterwards, and has later restore points.
+    async fn prune_erased(&self, view: &HubView, found: &HubHistory) -> Result<(), OperationError> {
+        let (bucket, now) = (self.stores.bucket(&found.url)?, self.expiry_now(view.backup.keep_days));
+        let Some(horizon) = Erasures::load(&bucket, &view.name).await?.horizon(now) else { return Ok(()) };
+        for (id, (archive, _)) in &found.histories.archives {
+            if found.histories.all.iter().any(|it| it.expires_automatically(id) && !it.is_expired(id)) {
+                archive::retention::prune(archive, now.since(horizon), now).await?;
             }
         }
         Ok(())
@@ -232,30 +261,28 @@ impl BackupService {
         let cluster = self.node.catalog().backups().await?.cluster;
         Ok(bucket.prune_catalogs(&cluster, horizon).await?)
     }
+
+    pub(in crate::backup) fn spawn(&self, tasks: &Supervisor) {
+        JobSpec::on_leader("backup expiry").when(is_in_use).spawn(self.node.jobs(), tasks, self, |job| job);
+    }
 }
 
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    JobSpec::on_leader("backup expiry").when(is_in_use).spawn(&service.node, tasks, service, Expiry);
-}
-
-struct Expiry(Arc<BackupService>);
-
-impl Job for Expiry {
+impl Job for Retention {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let (service, mut periods) = (&self.0, BTreeMap::<String, u32>::new());
-            service.node.time().until_known().await;
-            for view in service.node.catalog().hubs().await? {
+            let mut periods = BTreeMap::<String, u32>::new();
+            self.node.time().until_known().await;
+            for view in self.node.catalog().hubs().await? {
                 if view.deleted.is_none() && view.backup.is_enabled() {
-                    log_failure(&view.backup.url, Box::pin(service.expire_superseded(&view)).await);
+                    log_failure(&view.backup.url, Box::pin(self.expire_superseded(&view)).await);
                     let days = periods.entry(view.backup.url).or_default();
                     *days = view.backup.keep_days.max(*days);
                 }
             }
             for (url, days) in periods {
-                log_failure(&url, Box::pin(service.expire_catalogs(&url, days)).await);
+                log_failure(&url, Box::pin(self.expire_catalogs(&url, days)).await);
             }
-            Ok(Next::Pause(PAUSE_MAX.min(service.node.config().backup.verify_interval)))
+            Ok(Next::Pause(PAUSE_MAX.min(self.node.config().backup.verify_interval)))
         })
     }
 }

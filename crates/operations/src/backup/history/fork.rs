@@ -13,7 +13,7 @@ use engine::catalog::{Command, HubView};
 use engine::id::{HubId, PartitionId};
 use engine::partition::maintenance::{Maintenance, Operation, fork_reason};
 use futures_util::future::{BoxFuture, join_all, try_join_all};
-use node::Hub;
+use node::{Hub, Node};
 use partition::core::Partition;
 use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
@@ -22,22 +22,25 @@ use runtime::observe::codes;
 use tokio::time::timeout;
 
 use crate::backup::ObjectStores;
+use crate::backup::frontiers::Frontiers;
+use crate::backup::publish::Publisher;
 
 /// How long a partition without a leader delays the first uploads of the others.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// Lets the partition leaders of a node share their work on forks.
-#[derive(Debug, Default)]
-pub(in crate::backup) struct ForkChecks(Mutex<BTreeMap<String, Arc<CheckedHubs>>>);
+#[derive(Debug)]
+pub(in crate::backup) struct ForkDetector {
+    node: Arc<Node>,
+    stores: Arc<ObjectStores>,
+    frontiers: Arc<Frontiers>,
+    publisher: Publisher,
+    /// By location.
+    checked: Mutex<BTreeMap<String, Arc<CheckedHubs>>>,
+}
 
 /// The hubs that this process has compared with their archives in one location.
 type CheckedHubs = tokio::sync::Mutex<BTreeSet<HubId>>;
-
-impl ForkChecks {
-    fn of(&self, url: &str) -> Arc<CheckedHubs> {
-        Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(url.to_owned()).or_default())
-    }
-}
 
 /// A partition, compared with its archive.
 struct Comparison {
@@ -62,12 +65,16 @@ pub(in crate::backup) fn fork_error(hub: &str, state: &Maintenance) -> Option<Op
     Some(OperationError::Coded(&codes::BACKUP_FORKED, why))
 }
 
-impl ObjectStores {
-    /// Whether the hub has left its archive to a copy of this cluster.
-    pub(in crate::backup) async fn has_lost_fork(&self, view: &HubView) -> bool {
-        let Some(hub) = self.node.open_hub_of(view.id) else { return false };
-        let status = timeout(LEADER_WAIT, hub.maintenance(PartitionId(0))).await;
-        matches!(status, Ok(Ok(it)) if it.state.forked_from().is_some() && !it.state.is_contested())
+impl ForkDetector {
+    pub(in crate::backup) fn new(frontiers: Arc<Frontiers>, publisher: Publisher) -> Self {
+        let (node, stores) = (Arc::clone(&publisher.node), Arc::clone(&publisher.stores));
+        Self { node, stores, frontiers, publisher, checked: Mutex::default() }
+    }
+
+    fn checked_in(&self, url: &str) -> Arc<CheckedHubs> {
+        Arc::clone(
+            self.checked.lock().unwrap_or_else(PoisonError::into_inner).entry(url.to_owned()).or_default(),
+        )
     }
 
     /// `None` if the partition does not upload to `url`. It also gives a restarted node its first marks.
@@ -80,7 +87,7 @@ impl ObjectStores {
         if status.state.config.url != url || !status.state.is_archiving() {
             return Ok(None);
         }
-        let (bucket, id) = (self.bucket(url)?, status.state.config.archive.clone());
+        let (bucket, id) = (self.stores.bucket(url)?, status.state.config.archive.clone());
         let archive = Archive::new(bucket, id, hub.lineage().0, hub.partitions());
         let mut foreign = false;
         if let Some(segment) = unrecorded_segment(&archive, partition.0, &status).await? {
@@ -94,10 +101,10 @@ impl ObjectStores {
             foreign = is_foreign(&segment, &status, local.as_ref());
             let local = local.filter(|it| it.0.state.config == status.state.config);
             if let Some(mark) = local.and_then(|it| unrecorded_mark(&segment, &it)) {
-                self.note_mark(&archive, partition.0, &mark);
+                self.frontiers.note_mark(&archive, partition.0, &mark);
             }
         }
-        self.note_mark(&archive, partition.0, &confirmed_mark(&status));
+        self.frontiers.note_mark(&archive, partition.0, &confirmed_mark(&status));
         Ok(Some(Comparison { archive, is_foreign: foreign }))
     }
 
@@ -116,7 +123,7 @@ impl ObjectStores {
         if let Some(Comparison { archive, .. }) = compared.iter().flatten().next() {
             (0..compared.len())
                 .filter(|it| compared[*it].is_none())
-                .for_each(|it| self.recall_mark(archive, it));
+                .for_each(|it| self.frontiers.recall_mark(archive, it));
         }
         Ok(compared.into_iter().flatten().collect())
     }
@@ -130,12 +137,12 @@ impl ObjectStores {
         url: &'a str,
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            let checked = self.fork_checks.of(url);
+            let checked = self.checked_in(url);
             let mut checked = checked.lock().await;
             if checked.contains(&own) {
                 return Ok(());
             }
-            let (layout, mut hubs) = (self.node.catalog().cached(), self.node.open_hub_list());
+            let (layout, mut hubs) = (self.node.catalog().cached(), self.node.hub_registry().list());
             let is_elsewhere = |id: HubId| layout.hubs.iter().any(|it| it.id == id && it.backup.url != url);
             hubs.retain(|it| it.id() == own || !(checked.contains(&it.id()) || is_elsewhere(it.id())));
             let comparisons: Vec<_> = hubs.iter().map(|hub| self.compare_available(hub, url)).collect();
@@ -157,6 +164,7 @@ impl ObjectStores {
                     }
                 }
             }
+            checked.retain(|id| self.node.hub_registry().open_or_closed(*id).is_some());
             checked.extend(compared.iter().map(|it| it.1.id()));
             Ok(())
         })
@@ -173,7 +181,7 @@ impl ObjectStores {
             if !state.is_contested() {
                 return Ok(());
             }
-            let turn = self.fork_checks.of(&state.config.url);
+            let turn = self.checked_in(&state.config.url);
             let _turn = turn.lock().await;
             if hub.maintenance(partition).await?.state != state {
                 return Ok(());
@@ -187,11 +195,19 @@ impl ObjectStores {
                 )
             };
             let (cut, last_commands) = hub.maintenance_of_all().await?.iter().map(branch_point).unzip();
-            let branch = BranchArchive { hub: hub.id().0, archive, nonce: self.nonce(), cut, last_commands };
+            let branch =
+                BranchArchive { hub: hub.id().0, archive, nonce: self.stores.nonce(), cut, last_commands };
             // It is refused if another leader was first, and until all nodes are upgraded.
             self.node.catalog().commit_step(Command::BranchArchive(branch), None).await?;
             self.node.catalog().announce_change();
-            self.publish_hub(hub.name()).await.map(drop)
+            self.publisher.publish_hub(hub.name()).await.map(drop)
         })
     }
+}
+
+/// Whether the hub has left its archive to a copy of this cluster.
+pub(in crate::backup) async fn has_lost_fork(node: &Node, view: &HubView) -> bool {
+    let Some(hub) = node.hub_registry().by_id(view.id) else { return false };
+    let status = timeout(LEADER_WAIT, hub.maintenance(PartitionId(0))).await;
+    matches!(status, Ok(Ok(it)) if it.state.forked_from().is_some() && !it.state.is_contested())
 }

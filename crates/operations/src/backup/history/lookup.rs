@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use archive::history::{Histories, History, Record};
 use archive::objects::Descriptor;
@@ -9,11 +10,12 @@ use archive::{Archive, Bucket, Error, RestoreRange, Timeline, show_time};
 use engine::catalog::backup::RegisterHead;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
+use node::Node;
 use procedures::OperationError;
 
-use super::LocalCatalog;
+use super::{LocalCatalog, Registers};
 use crate::backup::caveats::Caveats;
-use crate::backup::{BackupService, Location, RestorePoint, Selector};
+use crate::backup::{Location, ObjectStores, RestorePoint, Selector};
 
 /// What one location knows about a hub.
 #[derive(Debug, Clone)]
@@ -28,14 +30,22 @@ pub struct HubHistory {
     pub(in crate::backup) newest: Option<String>,
 }
 
-impl BackupService {
+/// Reads what a location knows about a hub.
+#[derive(Debug, Clone)]
+pub struct HistoryReader {
+    pub(in crate::backup) node: Arc<Node>,
+    pub(in crate::backup) stores: Arc<ObjectStores>,
+    pub(in crate::backup) registers: Registers,
+}
+
+impl HistoryReader {
     /// Reads the history of the hub that a selector names.
     pub fn history<'a>(
         &'a self,
         selector: &'a Selector,
     ) -> BoxFuture<'a, Result<HubHistory, OperationError>> {
         Box::pin(async move {
-            let (name, catalog) = (&selector.hub, self.stores.local_catalog().await?);
+            let (name, catalog) = (&selector.hub, LocalCatalog::read(&self.node).await?);
             let view = catalog.hubs.iter().find(|hub| hub.name == *name);
             let origin = view.and_then(|it| it.origin.as_ref());
             let mut found = Box::pin(self.all_histories(selector, &catalog)).await?;
@@ -49,13 +59,14 @@ impl BackupService {
             }
             let current =
                 view.and_then(|it| catalog.history_of(it, &found.histories)).map(|it| it.id.clone());
-            let all = found.histories.all.clone();
+            let all =
+                (found.histories.all.len() > 1 && found.only.is_none()).then(|| found.histories.all.clone());
             found.narrow(
                 &catalog.backups.cluster,
                 origin.map_or("", |it| it.archive.as_str()),
                 current.as_deref(),
             )?;
-            if all.len() > 1 && found.only.is_none() {
+            if let Some(all) = all {
                 Box::pin(self.follow_return(&mut found, all)).await;
             }
             Ok(found)
@@ -68,7 +79,7 @@ impl BackupService {
             return;
         };
         let start = RegisterHead::writing(&found.url, &left.head().archive);
-        let owner = self.stores.find_owner(&left.hub, &start, "").await;
+        let owner = self.registers.find_owner(&left.hub, &start, "").await;
         let owner = owner.filter(|it| it.unread.is_none() && it.head.url == found.url);
         if let Some(next) =
             owner.and_then(|it| all.into_iter().find(|next| next.founding(&it.record.archive).is_some()))
@@ -101,7 +112,7 @@ impl BackupService {
         if let Some(origin) = origin.filter(|it| it.supersedes && selector.from.is_none())
             && let Some(view) = view.filter(|it| it.deleted.is_none() && origin.taken_url() != url)
             && histories.of_archive(&view.backup.archive).is_none()
-            && crate::backup::awaits_takeover(view, &self.node.current_hub(name).await?.1).await?
+            && crate::backup::awaits_takeover(view, &self.node.hubs().current(name).await?.1).await?
         {
             origin.taken_url().clone_into(&mut url);
             histories = self.stores.histories(&url, name).await?;
@@ -293,16 +304,20 @@ impl HubHistory {
 
     /// The location in which the hub had continued at a time, or has since.
     pub(in crate::backup) fn moved_to(&self, at: Option<Timestamp>) -> Option<&String> {
-        let heads = [at.and_then(|at| self.head_at(at)), self.histories.all.last().map(History::head)];
-        heads.into_iter().flatten().map(|it| &it.moved_to).find(|it| !it.is_empty())
+        let last = self.histories.all.last().map(|it| &it.head().moved_to);
+        self.moved_at(at).or(last.filter(|it| !it.is_empty()))
+    }
+
+    fn moved_at(&self, at: Option<Timestamp>) -> Option<&String> {
+        Some(&self.head_at(at?)?.moved_to).filter(|it| !it.is_empty())
     }
 
     fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {
         let before = ranges.iter().map(|it| it.to).filter(|to| at.is_none_or(|at| *to < at)).max();
         let after = ranges.iter().map(|it| it.from).filter(|from| at.is_some_and(|at| at < *from)).min();
-        let heads = [at.and_then(|at| self.head_at(at)), self.histories.all.last().map(History::head)];
-        let mut targets = heads.into_iter().take(if after.is_none() { 2 } else { 1 }).flatten();
-        if let Some(Record { moved_to: url, .. }) = targets.find(|it| !it.moved_to.is_empty()) {
+        // A move after later restore points does not explain this time.
+        let moved = if after.is_none() { self.moved_to(at) } else { self.moved_at(at) };
+        if let Some(url) = moved {
             let last = before
                 .filter(|_| after.is_none())
                 .map(|it| format!("its latest restore point here is {}, and ", show_time(it)));

@@ -7,28 +7,22 @@ mod owner;
 mod register;
 mod takeover;
 mod thaw;
-mod watcher;
-
-use std::sync::Arc;
+pub(super) mod watcher;
 
 use archive::history::{Histories, History, Record, incarnation};
 use engine::catalog::HubView;
 use engine::catalog::backup::Backups;
 use engine::catalog::recovery::RecoveryJob;
 use engine::time::Timestamp;
-pub(super) use fork::{ForkChecks, fork_error};
+pub(super) use expiry::Retention;
+pub(super) use fork::{ForkDetector, fork_error, has_lost_fork};
+pub(super) use lookup::HistoryReader;
 pub use lookup::HubHistory;
+use node::Node;
 use procedures::OperationError;
-use runtime::tasks::Supervisor;
-pub(super) use thaw::needs_takeover;
+pub(super) use register::Registers;
 pub use thaw::{Blocker, Takeover};
-
-use super::{BackupService, ObjectStores};
-
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    watcher::spawn(service, tasks);
-    expiry::spawn(service, tasks);
-}
+pub(super) use thaw::{Takeovers, needs_takeover};
 
 /// What readers of a history need from the catalog.
 #[derive(Debug, Clone)]
@@ -59,22 +53,14 @@ impl LocalCatalog {
             .or_else(|| histories.all.iter().rfind(|it| it.records.iter().any(|it| self.is_of(it, hub))))
             .or_else(|| histories.of_archive(origin?.taken_archive()))
     }
-}
 
-impl ObjectStores {
-    /// All histories of a hub name in a location.
-    pub(crate) async fn histories(&self, url: &str, hub: &str) -> Result<Histories, OperationError> {
-        let bucket = self.bucket(url)?;
-        Ok(Histories::load_with(&bucket, hub, &self.hub_names).await?)
-    }
-
-    pub(super) async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
-        let catalog = self.node.catalog();
-        Ok(LocalCatalog {
+    pub(super) async fn read(node: &Node) -> Result<Self, OperationError> {
+        let catalog = node.catalog();
+        Ok(Self {
             hubs: catalog.hubs().await?,
             backups: catalog.backups().await?,
             recoveries: catalog.recoveries().await?,
-            now: self.node.time_of_day(),
+            now: node.time().time_of_day(),
         })
     }
 }

@@ -6,9 +6,10 @@ use archive::history::{Histories, History, MOVES_MAX, Record, activity};
 use engine::catalog::backup::{Activity, PendingFence, RegisterHead};
 use procedures::OperationError;
 
-use super::register::Standing;
-use crate::backup::link::unfenced;
-use crate::backup::{LOCATION_WAIT, ObjectStores, Selector, without_advice};
+use super::Registers;
+use super::register::RegisterState;
+use crate::backup::link::pending_fences;
+use crate::backup::{LOCATION_WAIT, Selector, without_advice};
 
 /// The end of a register.
 #[derive(Debug, Clone, Default)]
@@ -32,9 +33,9 @@ pub(in crate::backup) struct Owner {
 
 impl Owner {
     /// Whether it is this cluster's hub. A store that the hub has passed through may be gone.
-    pub(super) fn is_own(&self, standing: &Standing) -> bool {
-        let has_left = self.unread.is_some() && self.record.cluster == standing.cluster;
-        standing.holds(&self.head) || (has_left && standing.lost.is_none())
+    pub(super) fn is_own(&self, register: &RegisterState) -> bool {
+        let has_left = self.unread.is_some() && self.record.cluster == register.cluster;
+        register.holds(&self.head) || (has_left && register.lost.is_none())
     }
 
     async fn read(
@@ -54,19 +55,19 @@ impl Owner {
             self.stored.clone_from(&archive.id);
             self.interval =
                 (descriptor.interval_ms > 0).then(|| Duration::from_millis(descriptor.interval_ms));
-            self.fences = unfenced::inherited(descriptor, cluster);
+            self.fences = pending_fences::inherited(descriptor, cluster);
         }
         Ok(())
     }
 }
 
-impl ObjectStores {
+impl Registers {
     /// The owner of the register that contains `start`. `None` if that store has no such register of the name.
     pub(super) async fn find_owner(&self, name: &str, start: &RegisterHead, cluster: &str) -> Option<Owner> {
         let mut owner = Owner { head: start.clone(), ..Owner::default() };
         for moves in 0..MOVES_MAX {
             let read = async {
-                let histories = self.histories(&owner.head.url, name).await?;
+                let histories = self.stores.histories(&owner.head.url, name).await?;
                 let history = match moves {
                     0 => histories.of_archive(&start.token.archive),
                     _ => histories.continuation(&owner.record),
@@ -104,12 +105,12 @@ impl ObjectStores {
         if selector.from.is_some() || selector.archive.is_some() || selector.at.is_some() {
             return Ok(selector);
         }
-        let standing = self.standing(&selector.hub).await?;
-        let Some(view) = &standing.hub else { return Ok(selector) };
-        let origin = view.origin.as_ref().filter(|_| standing.row.awaits_takeover);
+        let register = self.state(&selector.hub).await?;
+        let Some(view) = &register.hub else { return Ok(selector) };
+        let origin = view.origin.as_ref().filter(|_| register.row.awaits_takeover);
         let awaited = origin.map(|it| RegisterHead::writing(it.taken_url(), it.taken_archive()));
-        if let Some(start) = awaited.as_ref().or(standing.lost.as_ref())
-            && let Some(owner) = self.find_owner(&view.name, start, &standing.cluster).await
+        if let Some(start) = awaited.as_ref().or(register.lost.as_ref())
+            && let Some(owner) = self.find_owner(&view.name, start, &register.cluster).await
         {
             let url = if owner.unread.is_some() { start.url.clone() } else { owner.head.url };
             selector.from = (url != view.backup.url).then_some(url);

@@ -1,5 +1,6 @@
 //! Writes the catalog's pending records to a hub's register, and freezes the hub if the head is not its own.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::shell_word;
@@ -11,6 +12,7 @@ use engine::catalog::backup::{
 use engine::catalog::{Command, HubView};
 use engine::partition::maintenance::{FROZEN_DELETING, FROZEN_SUPERSEDED, Operation};
 use futures_util::future::BoxFuture;
+use node::Node;
 use procedures::OperationError;
 
 use crate::backup::{ObjectStores, without_advice};
@@ -22,7 +24,7 @@ const DEPARTURE_WAIT: Duration = Duration::from_secs(5);
 
 /// What the catalog holds about the register of one hub name.
 #[derive(Debug, Clone)]
-pub(in crate::backup) struct Standing {
+pub(in crate::backup) struct RegisterState {
     /// The hub that has the name, unless it is deleted.
     pub(super) hub: Option<HubView>,
     /// That hub's row.
@@ -37,7 +39,7 @@ pub(in crate::backup) struct Standing {
     pub(super) cluster: String,
 }
 
-impl Standing {
+impl RegisterState {
     pub(super) fn new(name: &str, hubs: &[HubView], backups: &Backups) -> Self {
         let hub = hubs.iter().find(|it| it.name == name && it.deleted.is_none());
         let id = hub.map(|it| it.id.0);
@@ -89,43 +91,51 @@ impl Standing {
     }
 }
 
-impl ObjectStores {
-    pub(in crate::backup) async fn standing(&self, name: &str) -> Result<Standing, OperationError> {
+/// Keeps the hubs' registers in step with the catalog, and finds their owners.
+#[derive(Debug, Clone)]
+pub struct Registers {
+    pub(in crate::backup) node: Arc<Node>,
+    pub(in crate::backup) stores: Arc<ObjectStores>,
+}
+
+impl Registers {
+    pub(in crate::backup) async fn state(&self, name: &str) -> Result<RegisterState, OperationError> {
         let catalog = self.node.catalog();
         // The hub is read first, so that the records of its archive are among the fences unless they are written.
         let hubs = catalog.hubs().await?;
-        Ok(Standing::new(name, &hubs, &catalog.backups().await?))
+        Ok(RegisterState::new(name, &hubs, &catalog.backups().await?))
     }
 
     /// Writes the records that the hub's register lacks, and compares the head with the hub's. Freezes it if they differ.
     pub(in crate::backup) fn check_register<'a>(
         &'a self,
         name: &'a str,
-    ) -> BoxFuture<'a, Result<Standing, OperationError>> {
+    ) -> BoxFuture<'a, Result<RegisterState, OperationError>> {
         Box::pin(async move {
-            let before = self.standing(name).await?;
+            let before = self.state(name).await?;
             self.freeze_if_lost(&before).await?;
             let Some(head) = &before.head else { return Ok(before) };
             self.write_pending(name, &head.url, &before).await?;
             let is_own = before.lost.is_some() || self.has_head(name, head).await?;
-            let after = self.standing(name).await?;
+            let after = self.state(name).await?;
             // Otherwise this cluster may have caused the other head.
             if is_own || after.head != before.head || after.pending(&head.url).next().is_some() {
                 return Ok(after);
             }
             self.give_up(&after, head).await?;
-            self.standing(name).await
+            self.state(name).await
         })
     }
 
     /// Also true of an archive that the store does not know yet, or any more. Its descriptor then stands for its record.
     async fn has_head(&self, name: &str, head: &RegisterHead) -> Result<bool, OperationError> {
-        let (bucket, archive) = (self.bucket(&head.url)?, &head.token.archive);
+        let (bucket, archive) = (self.stores.bucket(&head.url)?, &head.token.archive);
         let stored = Histories::load_records(&bucket, name).await?;
         if stored.of_archive(archive).is_some_and(|it| it.token(None) == head.token) {
             return Ok(true);
         }
-        let Some(mut history) = self.histories(&head.url, name).await?.of_archive(archive).cloned() else {
+        let Some(mut history) = self.stores.histories(&head.url, name).await?.of_archive(archive).cloned()
+        else {
             return Ok(true);
         };
         if history.token(None) != head.token {
@@ -136,19 +146,19 @@ impl ObjectStores {
         Ok(true)
     }
 
-    /// Writes the name's pending records to one store, in order. `standing` must have been read before the call.
+    /// Writes the name's pending records to one store, in order. `register` must have been read before the call.
     pub(in crate::backup) async fn write_pending(
         &self,
         name: &str,
         url: &str,
-        standing: &Standing,
+        register: &RegisterState,
     ) -> Result<(), OperationError> {
-        for (id, pending) in standing.pending(url) {
-            let is_current = standing.hub.as_ref().is_some_and(|it| it.backup.url == url);
+        for (id, pending) in register.pending(url) {
+            let is_current = register.hub.as_ref().is_some_and(|it| it.backup.url == url);
             if Box::pin(self.append((name, url), pending, is_current)).await? == Check::Lost {
                 Box::pin(self.abandon((name, url), id, pending)).await?;
-            } else if pending.record.cause() == Cause::Resumed && standing.exists_since(id) {
-                let (_, hub) = self.node.current_hub(name).await?;
+            } else if pending.record.cause() == Cause::Resumed && register.exists_since(id) {
+                let (_, hub) = self.node.hubs().current(name).await?;
                 hub.maintain_all(&Operation::Thaw(FROZEN_DELETING.to_owned())).await?;
             }
             self.settle_fence(name, id).await?;
@@ -170,9 +180,9 @@ impl ObjectStores {
         pending: &PendingRecord,
         is_current: bool,
     ) -> Result<Check, OperationError> {
-        let (bucket, record) = (self.bucket(url)?, &pending.record);
+        let (bucket, record) = (self.stores.bucket(url)?, &pending.record);
         for _ in 0..ROUNDS_MAX {
-            let histories = self.histories(url, name).await?;
+            let histories = self.stores.histories(url, name).await?;
             let mut history = match histories.register_of(pending) {
                 Some(history) if history.check(pending) != Check::Append => return Ok(history.check(pending)),
                 Some(history) => {
@@ -189,7 +199,7 @@ impl ObjectStores {
                 None if record.cause() == Cause::Deleted => return Ok(Check::Written),
                 None if pending.after.is_none() || is_current => {
                     // Another store may be mounted in this one's place.
-                    Box::pin(self.check_store(url)).await?;
+                    Box::pin(self.stores.check_store(url)).await?;
                     History::new(name, record.clone())
                 }
                 None => return Err(Error::Unavailable(format!("it lacks the history of {name:?}")).into()),
@@ -208,11 +218,11 @@ impl ObjectStores {
         id: u64,
         lost: &PendingRecord,
     ) -> Result<(), OperationError> {
-        let (standing, PendingRecord { after, record, .. }) = (self.standing(name).await?, lost);
+        let (register, PendingRecord { after, record, .. }) = (self.state(name).await?, lost);
         let known = after.as_ref().map_or(&record.archive, |it| &it.archive);
         // A hub that has the name after a deletion is another hub. A takeover may have followed a settled record.
-        if record.cause() != Cause::Deleted && standing.pending(url).any(|it| it.0 == id) {
-            self.give_up(&standing, &RegisterHead::writing(url, known)).await?;
+        if record.cause() != Cause::Deleted && register.pending(url).any(|it| it.0 == id) {
+            self.give_up(&register, &RegisterHead::writing(url, known)).await?;
         }
         if *known != record.archive {
             let record = Record { cause: Cause::Abandoned.into(), ..record.clone() };
@@ -224,28 +234,28 @@ impl ObjectStores {
     /// Notes in the catalog that the hub has lost the register with this head, and freezes the hub.
     pub(in crate::backup) async fn give_up(
         &self,
-        standing: &Standing,
+        register: &RegisterState,
         head: &RegisterHead,
     ) -> Result<(), OperationError> {
-        let Some(view) = standing.hub.as_ref().filter(|_| !archive::mutants::active("only-claims-fence"))
+        let Some(view) = register.hub.as_ref().filter(|_| !archive::mutants::active("only-claims-fence"))
         else {
             return Ok(());
         };
-        if standing.lost.is_none() {
+        if register.lost.is_none() {
             let (url, archive) = (head.url.clone(), head.token.archive.clone());
             let entry = SupersededName { name: view.name.clone(), hub: view.id.0, url, archive };
             self.node.catalog().commit_step(Command::SetSuperseded(entry), None).await?;
         }
-        self.freeze_if_lost(&Standing { lost: Some(head.clone()), ..standing.clone() }).await
+        self.freeze_if_lost(&RegisterState { lost: Some(head.clone()), ..register.clone() }).await
     }
 
-    async fn freeze_if_lost(&self, standing: &Standing) -> Result<(), OperationError> {
+    async fn freeze_if_lost(&self, register: &RegisterState) -> Result<(), OperationError> {
         let Some(view) =
-            standing.hub.as_ref().filter(|_| standing.lost.is_some() && !standing.row.awaits_takeover)
+            register.hub.as_ref().filter(|_| register.lost.is_some() && !register.row.awaits_takeover)
         else {
             return Ok(());
         };
-        let (current, hub) = self.node.current_hub(&view.name).await?;
+        let (current, hub) = self.node.hubs().current(&view.name).await?;
         // A partition without a quorum must not keep the others running.
         let statuses = hub.maintenance_of_all().await;
         let is_frozen = statuses
@@ -259,7 +269,7 @@ impl ObjectStores {
     /// Writes to `url` that a hub has left it. Returns a warning if that store does not take the record now.
     pub fn record_departure<'a>(&'a self, hub: &'a str, url: &'a str) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
-            let write = async { self.write_pending(hub, url, &self.standing(hub).await?).await };
+            let write = async { self.write_pending(hub, url, &self.state(hub).await?).await };
             let why = match tokio::time::timeout(DEPARTURE_WAIT, Box::pin(write)).await {
                 Ok(written) => without_advice(&written.err()?),
                 Err(_) => format!("no response within {DEPARTURE_WAIT:?}"),
@@ -275,7 +285,7 @@ impl ObjectStores {
 
     /// Says where a superseded hub's owner is recorded, which may be a store that the hub has left.
     pub(in crate::backup) async fn locate_owner(&self, view: &HubView) -> String {
-        let head = self.standing(&view.name).await.ok().and_then(|it| it.lost.or(it.head));
+        let head = self.state(&view.name).await.ok().and_then(|it| it.lost.or(it.head));
         let (name, url) = (&view.name, shell_word(head.as_ref().map_or("URL", |it| &it.url)));
         format!(
             "the history of task hub {name:?} names another owner; see `outlast backup list {name} --from {url}`"

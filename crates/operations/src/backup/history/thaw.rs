@@ -1,6 +1,7 @@
 //! The thaw that takes a register over: what the operator must confirm, and how long the previous owner gets to stop.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::shell_word;
@@ -12,15 +13,17 @@ use engine::partition::maintenance::{
     FROZEN_RESTORED, FROZEN_SUPERSEDED, FROZEN_TAKING_OVER, Operation, forked_archive,
 };
 use engine::time::Timestamp;
-use node::{Hub, HubError};
+use node::{Hub, HubError, Node};
 use procedures::OperationError;
 use runtime::observe::codes;
 
+use super::Registers;
 use super::owner::Owner;
-use super::register::Standing;
+use super::register::RegisterState;
 use super::watcher::CHECK_INTERVALS;
-use crate::backup::link::unfenced;
-use crate::backup::{BackupService, LOCATION_WAIT, without_advice};
+use crate::backup::link::pending_fences;
+use crate::backup::publish::Publisher;
+use crate::backup::{LOCATION_WAIT, ObjectStores, without_advice};
 
 /// Upload intervals within which even an idle owner reads the register and writes a head.
 const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
@@ -162,18 +165,27 @@ impl Observation<'_> {
     }
 }
 
-impl BackupService {
+/// Plans and records the takeover of another owner's register.
+#[derive(Debug, Clone)]
+pub(in crate::backup) struct Takeovers {
+    pub(in crate::backup) node: Arc<Node>,
+    pub(in crate::backup) stores: Arc<ObjectStores>,
+    pub(in crate::backup) registers: Registers,
+    pub(in crate::backup) publisher: Publisher,
+}
+
+impl Takeovers {
     /// The takeover that clearing these freezes needs, if any. The register must have been checked before they were read.
     pub(in crate::backup) async fn plan_thaw_takeover(
         &self,
         view: &HubView,
         reasons: &BTreeSet<String>,
     ) -> Result<Option<Takeover>, OperationError> {
-        let standing = self.stores.standing(&view.name).await?;
+        let register = self.registers.state(&view.name).await?;
         let origin = view.origin.as_ref().filter(|it| it.supersedes && reasons.contains(FROZEN_RESTORED));
-        let awaited = origin.filter(|_| !standing.has_taken_over());
-        if awaited.is_none() && standing.lost.is_none() && !reasons.iter().any(|it| needs_takeover(it)) {
-            let (archive, blocker) = (standing.row.superseded.clone(), self.remaining_wait(&standing));
+        let awaited = origin.filter(|_| !register.has_taken_over());
+        if awaited.is_none() && register.lost.is_none() && !reasons.iter().any(|it| needs_takeover(it)) {
+            let (archive, blocker) = (register.row.superseded.clone(), self.remaining_wait(&register));
             let is_unfinished = origin.is_some() || reasons.contains(FROZEN_TAKING_OVER);
             return Ok(is_unfinished.then(|| Takeover { archive, blocker, ..Takeover::default() }));
         }
@@ -181,7 +193,7 @@ impl BackupService {
             return Err(HubError::Barred(Refusal::NodesOlder).into());
         }
         let planned = awaited.map(|it| RegisterHead::writing(it.taken_url(), it.taken_archive()));
-        let own = standing.lost.as_ref().or(standing.head.as_ref().filter(|_| awaited.is_none()));
+        let own = register.lost.as_ref().or(register.head.as_ref().filter(|_| awaited.is_none()));
         let command = TakeOver {
             hub: view.id.0,
             archive: view.backup.archive.clone(),
@@ -191,15 +203,16 @@ impl BackupService {
         };
         let (mut command, mut blockers) = (command, Vec::new());
         for (start, origin) in planned.iter().map(|it| (it, awaited)).chain(own.map(|it| (it, None))) {
-            let owner = Box::pin(self.stores.find_owner(&view.name, start, &standing.cluster)).await;
+            let owner = Box::pin(self.registers.find_owner(&view.name, start, &register.cluster)).await;
             let unread = Some(format!("it has no history with archive {}", start.token.archive));
             let owner = owner.unwrap_or(Owner { head: start.clone(), unread, ..Owner::default() });
             if command.heads.contains(&owner.head) {
                 continue;
             }
-            Box::pin(self.check_lineage(view, &owner, &standing)).await?;
+            Box::pin(self.check_lineage(view, &owner, &register)).await?;
             let interval = owner.interval.unwrap_or(self.node.config().backup.interval);
-            let observation = Observation { view, owner: &owner, origin, now: self.now(), interval };
+            let observation =
+                Observation { view, owner: &owner, origin, now: self.node.time().time_of_day(), interval };
             command.wait_ms =
                 command.wait_ms.max(observation.wait().as_millis().try_into().unwrap_or(u64::MAX));
             blockers.extend(observation.blocker());
@@ -209,7 +222,7 @@ impl BackupService {
         Ok(Some(Takeover {
             archive: command.heads.first().map(|it| it.token.archive.clone()).unwrap_or_default(),
             blocker: blockers.into_iter().max_by_key(|it| it.ends_in.unwrap_or(Duration::MAX)),
-            warnings: unfenced::announce(&command.fences),
+            warnings: pending_fences::announce(&command.fences),
             command: Some(command),
         }))
     }
@@ -219,16 +232,16 @@ impl BackupService {
         &self,
         view: &HubView,
         owner: &Owner,
-        standing: &Standing,
+        register: &RegisterState,
     ) -> Result<(), OperationError> {
         let placements = self.node.catalog().placements(view.id).await?;
         let own = placements.iter().map(|it| it.lineage(view.lineage()).0).fold(view.lineage().0, u64::max);
         let (record, name) = (&owner.record, &view.name);
-        let is_behind = own < record.lineage || (own == record.lineage && record.cluster != standing.cluster);
+        let is_behind = own < record.lineage || (own == record.lineage && record.cluster != register.cluster);
         if !is_behind || record.cause() == Cause::Deleted {
             return Ok(());
         }
-        let remedy = if standing.row.awaits_takeover {
+        let remedy = if register.row.awaits_takeover {
             let (url, archive) = (shell_word(&owner.head.url), shell_word(&owner.stored));
             format!("--from {url} --archive {archive} --replace`")
         } else {
@@ -243,18 +256,18 @@ impl BackupService {
     }
 
     /// Why a hub whose takeover is committed cannot run yet.
-    fn remaining_wait(&self, standing: &Standing) -> Option<Blocker> {
+    fn remaining_wait(&self, register: &RegisterState) -> Option<Blocker> {
         let is_own =
-            |it: &archive::history::Record| it.cause().is_takeover() && it.hub_id == standing.row.hub;
+            |it: &archive::history::Record| it.cause().is_takeover() && it.hub_id == register.row.hub;
         if let Some(fence) =
-            standing.fences.iter().find(|it| it.register.as_ref().is_some_and(|it| is_own(&it.record)))
+            register.fences.iter().find(|it| it.register.as_ref().is_some_and(|it| is_own(&it.record)))
         {
             return Some(Blocker::forceable(
                 format!("{} has not recorded the takeover yet", fence.url),
                 WAIT_FOR_STORE,
             ));
         }
-        let left = Timestamp::from(standing.row.thaw_after?).since(self.node.now());
+        let left = Timestamp::from(register.row.thaw_after?).since(self.node.time().now());
         let why = format!(
             "its previous owner may be running, and has {}s more to read the takeover",
             left.as_secs() + 1
@@ -276,10 +289,10 @@ impl BackupService {
         (takeover, reasons): (&Takeover, &BTreeSet<String>),
         force: bool,
     ) -> Result<Option<Blocker>, OperationError> {
-        let (stores, catalog) = (&self.stores, self.node.catalog());
+        let catalog = self.node.catalog();
         if let Some(command) = &takeover.command {
             for head in command.heads.iter().filter(|_| !force) {
-                stores.bucket(&head.url)?.probe(self.node.platform().entropy.next_u64()).await?;
+                self.stores.bucket(&head.url)?.probe(self.node.platform().entropy.next_u64()).await?;
             }
             if catalog.commit_step(Command::TakeOver(command.clone()), None).await?.is_some() {
                 let why = format!("task hub {name:?} was changed meanwhile; repeat the command");
@@ -287,12 +300,12 @@ impl BackupService {
             }
             catalog.announce_change();
         }
-        let (view, _) = self.node.current_hub(name).await?;
+        let (view, _) = self.node.hubs().current(name).await?;
         let mut started = Box::pin(self.start_as_owner(&view)).await;
         // Before the first write, so that the hub never runs without its backup.
         hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
         if started.is_ok() {
-            started = Box::pin(stores.publish_catalog(Some(&view.backup.url))).await;
+            started = Box::pin(self.publisher.publish_catalog(Some(&view.backup.url))).await;
         }
         if reasons.iter().any(|it| needs_takeover(it)) {
             hub.maintain_all(&Operation::Freeze(FROZEN_TAKING_OVER.to_owned())).await?;
@@ -300,9 +313,9 @@ impl BackupService {
                 hub.maintain_all(&Operation::Thaw(reason.clone())).await?;
             }
         }
-        let standing = stores.standing(name).await?;
-        if let Some(head) = &standing.lost {
-            stores.give_up(&standing, head).await?;
+        let register = self.registers.state(name).await?;
+        if let Some(head) = &register.lost {
+            self.registers.give_up(&register, head).await?;
             return Err(OperationError::Superseded(name.to_owned()));
         }
         match started {
@@ -317,19 +330,19 @@ impl BackupService {
             }
             started => started?,
         }
-        Ok(self.remaining_wait(&standing).filter(|it| !(force && it.may_force)))
+        Ok(self.remaining_wait(&register).filter(|it| !(force && it.may_force)))
     }
 
     /// Writes the records of a takeover, and then what a restore of the new archive needs.
     async fn start_as_owner(&self, view: &HubView) -> Result<(), OperationError> {
-        let (stores, catalog, url) = (&self.stores, self.node.catalog(), &view.backup.url);
-        let standing = stores.standing(&view.name).await?;
-        for other in BTreeSet::from_iter(standing.fences.iter().map(|it| &it.url).filter(|it| *it != url)) {
+        let (catalog, url) = (self.node.catalog(), &view.backup.url);
+        let register = self.registers.state(&view.name).await?;
+        for other in BTreeSet::from_iter(register.fences.iter().map(|it| &it.url).filter(|it| *it != url)) {
             // It may be gone permanently. Its records stay pending.
             drop(
                 tokio::time::timeout(
                     LOCATION_WAIT,
-                    Box::pin(stores.write_pending(&view.name, other, &standing)),
+                    Box::pin(self.registers.write_pending(&view.name, other, &register)),
                 )
                 .await,
             );
@@ -337,10 +350,10 @@ impl BackupService {
         if !view.backup.is_enabled() {
             return Ok(());
         }
-        stores.describe(view).await?;
+        self.publisher.describe(view).await?;
         // The previous owner may be a copy of this cluster with a longer audit log.
-        let since = (catalog.audit_events(0, 1).await?.last.number, self.now());
-        stores.bucket(url)?.set_catalogs_aside(&standing.cluster, since, &view.backup.archive).await?;
+        let since = (catalog.audit_events(0, 1).await?.last.number, self.node.time().time_of_day());
+        self.stores.bucket(url)?.set_catalogs_aside(&register.cluster, since, &view.backup.archive).await?;
         Ok(())
     }
 }

@@ -1,7 +1,6 @@
 //! The catalog leader's tasks that check each hub's register, and retry the pending fences.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::backup::{Backups, RegisterHead};
@@ -10,7 +9,9 @@ use node::jobs::{Job, JobError, JobSpec, Next};
 use runtime::observe::codes;
 use runtime::tasks::{Supervisor, TaskSet};
 
-use crate::backup::{BackupService, is_in_use};
+use super::Registers;
+use crate::backup::is_in_use;
+use crate::backup::link::FenceWriter;
 
 /// Upload intervals between two checks, as between two heads of an idle partition: a minute by default.
 pub(super) const CHECK_INTERVALS: u32 = 12;
@@ -19,15 +20,21 @@ const RETRY_EVERY: Duration = Duration::from_secs(2);
 const LOST_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const RETRY_LOST_EVERY: Duration = Duration::from_secs(60);
 
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    let parent = tasks.clone();
-    let new =
-        move |service| Watcher { service, read: None, due: BTreeMap::new(), fences: TaskSet::new(&parent) };
-    JobSpec::on_leader("backup register").when(is_in_use).spawn(&service.node, tasks, service, new);
+pub(in crate::backup) fn spawn(registers: &Registers, links: &FenceWriter, tasks: &Supervisor) {
+    let (parent, context) = (tasks.clone(), (registers.clone(), links.clone()));
+    let new = move |(registers, links)| Watcher {
+        registers,
+        links,
+        read: None,
+        due: BTreeMap::new(),
+        fences: TaskSet::new(&parent),
+    };
+    JobSpec::on_leader("backup register").when(is_in_use).spawn(registers.node.jobs(), tasks, &context, new);
 }
 
 struct Watcher {
-    service: Arc<BackupService>,
+    registers: Registers,
+    links: FenceWriter,
     /// The catalog's state, and the backup generation before it was read. Every pending record raises that.
     read: Option<(u64, Backups)>,
     /// By hub name: the head that was checked last, and the monotonic time of the next check.
@@ -39,7 +46,7 @@ struct Watcher {
 impl Job for Watcher {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let (service, node) = (&self.service, &self.service.node);
+            let (registers, node) = (&self.registers, &self.registers.node);
             let (layout, now) = (node.catalog().cached(), node.platform().clock.monotonic());
             let generation = layout.cluster_settings.backup_generation;
             let backups = match self.read.take().filter(|it| it.0 == generation) {
@@ -51,13 +58,14 @@ impl Job for Watcher {
                 |(hub, url), tasks| {
                     let (hub, url) = (hub.clone(), url.clone());
                     let spec = JobSpec::on_leader(format!("pending fence {hub}"));
-                    let new = move |service| Fence {
-                        service,
+                    let new = move |(registers, links)| Fence {
+                        registers,
+                        links,
                         hub: hub.clone(),
                         url: url.clone(),
                         has_warned: false,
                     };
-                    spec.spawn(node, tasks, service, new);
+                    spec.spawn(node.jobs(), tasks, &(registers.clone(), self.links.clone()), new);
                 },
             );
             let mut earlier = std::mem::take(&mut self.due);
@@ -71,7 +79,7 @@ impl Job for Watcher {
             }
             self.read = Some((generation, backups));
             let due = self.due.iter_mut().filter(|(_, (_, due))| *due <= now);
-            let checks: Vec<_> = due.map(|(name, (_, due))| check(service, name, due, now)).collect();
+            let checks: Vec<_> = due.map(|(name, (_, due))| check(registers, name, due, now)).collect();
             join_all(checks).await;
             let next = self.due.values().map(|it| it.1).min();
             Ok(next.map_or(Next::Idle, |due| Next::Poll(due.saturating_sub(now))))
@@ -79,18 +87,19 @@ impl Job for Watcher {
     }
 }
 
-async fn check(service: &BackupService, hub: &str, due: &mut Duration, now: Duration) {
-    let outcome = service.stores.check_register(hub).await;
+async fn check(registers: &Registers, hub: &str, due: &mut Duration, now: Duration) {
+    let outcome = registers.check_register(hub).await;
     // The archivers report a store that fails.
     if let Err(why) = &outcome {
         tracing::debug!(hub, %why, "the check of the register is postponed");
     }
-    *due = now + service.node.config().backup.interval * if outcome.is_ok() { CHECK_INTERVALS } else { 1 };
+    *due = now + registers.node.config().backup.interval * if outcome.is_ok() { CHECK_INTERVALS } else { 1 };
 }
 
 /// Writes what one store lacks of one hub: its register's records, and then its link's.
 struct Fence {
-    service: Arc<BackupService>,
+    registers: Registers,
+    links: FenceWriter,
     hub: String,
     url: String,
     has_warned: bool,
@@ -99,13 +108,13 @@ struct Fence {
 impl Job for Fence {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let (service, hub, url) = (&*self.service, &self.hub, &self.url);
-            let standing = service.stores.standing(hub).await?;
-            let fences = Vec::from_iter(standing.fences.iter().filter(|it| it.url == *url));
+            let (registers, hub, url) = (&self.registers, &self.hub, &self.url);
+            let register = registers.state(hub).await?;
+            let fences = Vec::from_iter(register.fences.iter().filter(|it| it.url == *url));
             let write = async {
-                service.stores.write_pending(hub, url, &standing).await?;
+                registers.write_pending(hub, url, &register).await?;
                 for fence in fences.iter().filter(|it| it.register.is_none()) {
-                    Box::pin(service.write_link_fence(fence)).await?;
+                    Box::pin(self.links.write_link_fence(fence)).await?;
                 }
                 Ok::<_, procedures::OperationError>(())
             };
@@ -116,8 +125,10 @@ impl Job for Fence {
                 let code = &codes::LINK_UNFENCED;
                 tracing::warn!(code = code.id, hub, url, %why, "{}", code.title);
             }
-            let is_lost = fences.last().is_some_and(|it| service.now().since(it.since.into()) > LOST_AFTER);
-            let every = RETRY_EVERY.min(service.node.config().backup.interval);
+            let is_lost = fences
+                .last()
+                .is_some_and(|it| registers.node.time().time_of_day().since(it.since.into()) > LOST_AFTER);
+            let every = RETRY_EVERY.min(registers.node.config().backup.interval);
             Ok(Next::Pause(if is_lost { RETRY_LOST_EVERY } else { every }))
         })
     }

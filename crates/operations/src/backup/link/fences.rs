@@ -3,33 +3,46 @@
 //! The hub's register has decided by then which cluster owns the hub. These records only make the other one step down,
 //! or leave the link. A later owner of the hub inherits the fence, and takes the same steps.
 
+use std::sync::Arc;
+
 use archive::history::LINK_CLAIMANT;
 use archive::link::{LinkStore, Moved, Record, State, Transfer};
 use archive::objects::Claim;
 use engine::catalog::backup::{LinkStep, PendingFence, RegisterHead, Token};
+use node::Node;
 use procedures::OperationError;
 
-use super::{Link, decode_record};
-use crate::backup::BackupService;
+use super::{Link, LinkRecords, decode_record};
+use crate::backup::ObjectStores;
+use crate::backup::history::Registers;
 
-impl BackupService {
+/// Writes the pending fences of links.
+#[derive(Debug, Clone)]
+pub(in crate::backup) struct FenceWriter {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) links: LinkRecords,
+    pub(super) registers: Registers,
+}
+
+impl FenceWriter {
     /// One attempt at a link's fence, whose store has all of the register's records. It is safe to repeat.
     pub(in crate::backup) async fn write_link_fence(
         &self,
         fence: &PendingFence,
     ) -> Result<(), OperationError> {
-        let link = match self.link(&fence.hub).await {
+        let link = match self.links.link(&fence.hub).await {
             Err(error) if error.code() == &runtime::observe::codes::LINK_NOT_FOUND => None,
             link => Some(link?),
         };
         let store = self.stores.link_store_at(&fence.url, &fence.hub)?;
-        let attempt = Attempt { service: self, fence, own: decode_record(&fence.record)?, link, store };
+        let attempt = Attempt { writer: self, fence, own: decode_record(&fence.record)?, link, store };
         let is_settled = match attempt.own.transfers.last().filter(|_| fence.is_promotion) {
             Some(transfer) => Box::pin(attempt.enter_promotion(transfer)).await?,
             None => Box::pin(attempt.end_link()).await?,
         };
         if is_settled {
-            self.stores.settle_fence(&fence.hub, fence.id).await?;
+            self.registers.settle_fence(&fence.hub, fence.id).await?;
             tracing::info!(hub = fence.hub, url = fence.url, "the store of a link has returned");
         }
         Ok(())
@@ -38,7 +51,7 @@ impl BackupService {
 
 /// Its steps return whether the fence is settled.
 struct Attempt<'a> {
-    service: &'a BackupService,
+    writer: &'a FenceWriter,
     fence: &'a PendingFence,
     /// The record under which this cluster, or an earlier owner, went on without the store.
     own: Record,
@@ -51,8 +64,8 @@ impl Attempt<'_> {
     ///
     /// `None` if the store has no register with the link's archive.
     async fn has_won(&self) -> Result<Option<bool>, OperationError> {
-        let (PendingFence { hub, url, is_promotion, .. }, stores) = (self.fence, &self.service.stores);
-        let histories = stores.histories(url, hub).await?;
+        let (PendingFence { hub, url, is_promotion, .. }, registers) = (self.fence, &self.writer.registers);
+        let histories = self.writer.stores.histories(url, hub).await?;
         let Some(history) = histories.of_archive(&self.own.archive) else { return Ok(None) };
         let claim = is_promotion.then(|| Claim { by: LINK_CLAIMANT.to_owned(), at: self.fence.since });
         let token = history.token(claim.as_ref());
@@ -64,13 +77,13 @@ impl Attempt<'_> {
             has_won = archive.supersede(claim).await?.by == claim.by;
         }
         if !has_won {
-            stores
-                .give_up(&stores.standing(hub).await?, &RegisterHead::writing(url, &self.own.archive))
+            registers
+                .give_up(&registers.state(hub).await?, &RegisterHead::writing(url, &self.own.archive))
                 .await?;
             // A link that this hub has started elsewhere would report a healthy owner.
             match self.link.as_ref().filter(|it| it.view.is_some() && it.record.state() != State::Ended) {
                 Some(link) if link.row.offline.is_some() => self.abandon(link).await?,
-                Some(link) if link.row.url != *url => self.service.end_link(link).await?,
+                Some(link) if link.row.url != *url => self.writer.links.end_link(link).await?,
                 Some(_) | None => {}
             }
         }
@@ -78,7 +91,7 @@ impl Attempt<'_> {
     }
 
     async fn abandon(&self, link: &Link) -> Result<(), OperationError> {
-        self.service.step_link(&link.row, LinkStep::Abandon(())).await
+        self.writer.links.step_link(&link.row, LinkStep::Abandon(())).await
     }
 
     /// After a forced deletion: ends the link, unless discovery re-enters it or the standby has taken over.
@@ -91,7 +104,7 @@ impl Attempt<'_> {
         {
             return Ok(true);
         }
-        let hubs = self.service.node.catalog().hubs().await?;
+        let hubs = self.writer.node.catalog().hubs().await?;
         let is_here = hubs.iter().any(|it| {
             it.name == *hub
                 && it.deleted.is_none()
@@ -126,7 +139,7 @@ impl Attempt<'_> {
         }
         let is_live = entered.state() != State::Ended;
         match offline {
-            Some(link) if is_live => self.service.relocate(&link.row, url, &entered).await?,
+            Some(link) if is_live => self.writer.links.relocate(&link.row, url, &entered).await?,
             Some(link) if link.record.transfers.last().is_some_and(|it| it.resumed_at.is_some()) => {
                 self.abandon(link).await?;
             }

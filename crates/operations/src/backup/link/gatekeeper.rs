@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::link::{LinkStore, Record, State};
+use archive::link::{Record, State};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use node::Hub;
@@ -12,7 +12,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 use tokio::time::MissedTickBehavior;
 
-use crate::backup::BackupService;
+use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Most polls only look for a newer record. The longest pause between those that also confirm the known one.
@@ -24,7 +24,7 @@ const READS_MAX: usize = 16;
 /// The monotonic time at which a read began, and its outcome.
 type Read = (Duration, Result<Option<Record>, OperationError>);
 
-pub(super) async fn run(service: Arc<BackupService>, hub: Arc<Hub>) {
+pub(super) async fn run(stores: Arc<ObjectStores>, hub: Arc<Hub>) {
     let mut state = hub.gate().state();
     while let Ok(config) = state.wait_for(|it| it.config.link.is_some()).await.map(|it| it.config.clone()) {
         let changed = async { state.wait_for(|it| it.config.generation != config.generation).await.is_ok() };
@@ -32,14 +32,14 @@ pub(super) async fn run(service: Arc<BackupService>, hub: Arc<Hub>) {
         let every = lease_ms.map_or(CONFIRM_EVERY, |it| Duration::from_millis(it) / RENEWALS_PER_LEASE);
         tokio::select! {
             biased;
-            _changed = changed => service.node.gate_moved(&hub),
-            () = Box::pin(poll(&service, &hub, every.min(CONFIRM_EVERY))) => {}
+            _changed = changed => stores.node.hub_registry().gate_moved(&hub),
+            () = Box::pin(poll(&stores, &hub, every.min(CONFIRM_EVERY))) => {}
         }
     }
 }
 
-async fn poll(service: &BackupService, hub: &Hub, confirm_every: Duration) {
-    let (node, gate, mut unconfirmed) = (&service.node, hub.gate(), None);
+async fn poll(stores: &ObjectStores, hub: &Hub, confirm_every: Duration) {
+    let (node, gate, mut unconfirmed) = (&stores.node, hub.gate(), None);
     // The newest record that was read, and when the latest read of it began.
     let mut confirmed = (0, Duration::ZERO);
     let mut reads: FuturesUnordered<BoxFuture<'_, Read>> = FuturesUnordered::new();
@@ -56,7 +56,7 @@ async fn poll(service: &BackupService, hub: &Hub, confirm_every: Duration) {
             None => {
                 let (state, now) = (gate.state().borrow().clone(), node.platform().clock.monotonic());
                 let is_due = !was_open || now + POLL_EVERY / 2 >= confirmed.1 + confirm_every;
-                reads.push(Box::pin(async move { (now, read(service, hub.name(), &state, is_due).await) }));
+                reads.push(Box::pin(async move { (now, read(stores, hub.name(), &state, is_due).await) }));
             }
             Some((sent_at, Ok(Some(record)))) if (record.number, sent_at) > confirmed => {
                 gate.observe(&record, sent_at);
@@ -73,19 +73,19 @@ async fn poll(service: &BackupService, hub: &Hub, confirm_every: Duration) {
             Some(_) => {}
         }
         if gate.is_open() != was_open {
-            node.gate_moved(hub);
+            node.hub_registry().gate_moved(hub);
         }
     }
 }
 
 /// The newest record; `None` if no confirmation is due and the store shows no newer one.
 async fn read(
-    service: &BackupService,
+    stores: &ObjectStores,
     hub: &str,
     state: &GateState,
     is_due: bool,
 ) -> Result<Option<Record>, OperationError> {
-    let store = LinkStore::new(service.stores.bucket(&state.config.url)?, hub);
+    let store = stores.link_store_at(&state.config.url, hub)?;
     if state.record > 0 {
         if !is_due && !store.has_successor(state.record).await? {
             return Ok(None);

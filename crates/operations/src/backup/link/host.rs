@@ -17,16 +17,19 @@ use engine::partition::maintenance::{
     Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation, forked_archive,
 };
 use engine::time::Timestamp;
-use node::{Hub, HubError};
+use node::{Hub, HubError, Node};
 use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::stager::{Task, best_cut};
-use super::{Link, loss, monitor, observed, refused, unfenced};
-use crate::backup::BackupService;
+use super::queues::drain_queues;
+use super::stager::{Task, best_cut, call_stagers, first_error};
+use super::{Link, LinkMover, LinkRecords, LossLister, loss, monitor, observed, pending_fences, refused};
+use crate::backup::ObjectStores;
 use crate::backup::activation::{DescriptorUpload, Voters, count_under_replicated};
-use crate::backup::manage::archive_barrier;
+use crate::backup::flush::archive_barrier;
+use crate::backup::publish::Publisher;
+use crate::backup::restore::fit;
 
 /// A partition without a leader must not delay the abort of a switchover.
 const FORK_CHECK_WAIT: Duration = Duration::from_secs(2);
@@ -40,15 +43,26 @@ pub(super) fn refuse_fork(partitions: &[MaintenanceStatus]) -> Result<(), Operat
     Ok(())
 }
 
+/// What a link's controller and its promotion act on.
+#[derive(Debug)]
+pub(crate) struct LinkDriver {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) links: LinkRecords,
+    pub(super) mover: LinkMover,
+    pub(super) losses: LossLister,
+    pub(super) publisher: Publisher,
+}
+
 pub(super) struct NodeHost<'a> {
-    pub(super) service: &'a BackupService,
+    pub(super) driver: &'a LinkDriver,
     pub(super) link: &'a Link,
 }
 
 impl NodeHost<'_> {
     /// The hub that this round began with.
     async fn hub(&self) -> Result<(HubView, Arc<Hub>), OperationError> {
-        let (view, hub) = Box::pin(self.service.node.current_hub(&self.link.row.hub)).await?;
+        let (view, hub) = Box::pin(self.driver.node.hubs().current(&self.link.row.hub)).await?;
         if self.link.view.as_ref().is_none_or(|began| began.id != view.id) {
             return Err(HubError::NotFound(view.name).into());
         }
@@ -56,7 +70,8 @@ impl NodeHost<'_> {
     }
 
     pub(super) async fn check_not_forked(&self) -> Result<(), OperationError> {
-        let Some(hub) = self.link.view.as_ref().and_then(|it| self.service.node.open_hub_of(it.id)) else {
+        let Some(hub) = self.link.view.as_ref().and_then(|it| self.driver.node.hub_registry().by_id(it.id))
+        else {
             return Ok(());
         };
         let partitions = tokio::time::timeout(FORK_CHECK_WAIT, hub.maintenance_of_all()).await;
@@ -64,13 +79,13 @@ impl NodeHost<'_> {
     }
 
     async fn step(&self, step: LinkStep) -> Result<(), Failure> {
-        Ok(self.service.step_link(&self.link.row, step).await?)
+        Ok(self.driver.links.step_link(&self.link.row, step).await?)
     }
 
     /// The owner's definition of the hub, adapted to this cluster.
     pub(super) async fn fit(&self, hub: CreateHub) -> Result<CreateHub, OperationError> {
-        let layout = Box::pin(self.service.node.layout()).await?;
-        Ok(Box::pin(self.service.fit(hub, &layout)).await?.0)
+        let layout = Box::pin(self.driver.node.layouts().read()).await?;
+        Ok(Box::pin(fit(&self.driver.node, hub, &layout)).await?.0)
     }
 
     /// Starts the new lineage in the standby's tables, and creates the hub on the nodes that have finished.
@@ -84,10 +99,10 @@ impl NodeHost<'_> {
         archive: Option<&Archive>,
     ) -> Result<(), OperationError> {
         let (row, task) = (self.link.founders_row(), Task::Promote(transfer.cut.clone()));
-        let reports = self.service.call_stagers(&row, record, task).await;
+        let reports = call_stagers(&self.driver.node, &row, record, task).await;
         let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
         if founders.is_empty() {
-            return reports.values().find_map(|it| OperationError::recorded(&it.error)).map_or(Ok(()), Err);
+            return first_error(&reports).map_or(Ok(()), Err);
         }
         let cut = match archive {
             Some(archive) => loss::cut_points(archive, transfer).await?,
@@ -100,8 +115,8 @@ impl NodeHost<'_> {
 
     /// The head that the promotion follows in the register. The owner may have started an archive after `followed`.
     async fn predecessor(&self, followed: &str) -> Result<Option<Box<Takeover>>, OperationError> {
-        let (LinkRow { hub, url, .. }, catalog) = (&self.link.row, self.service.node.catalog());
-        let histories = self.service.stores.histories(url, hub).await?;
+        let (LinkRow { hub, url, .. }, catalog) = (&self.link.row, self.driver.node.catalog());
+        let histories = self.driver.stores.histories(url, hub).await?;
         let Some(head) = histories.of_archive(followed).map(History::head) else { return Ok(None) };
         if head.cause().is_end() {
             return Err(OperationError::Superseded(hub.clone()));
@@ -119,7 +134,7 @@ impl NodeHost<'_> {
         founders: Vec<u64>,
     ) -> Result<(), OperationError> {
         let (Link { row, record, .. }, adopted) = (self.link, transfer.cut.adopted.clone());
-        let fences = unfenced::inherited(&source, &self.link.cluster);
+        let fences = pending_fences::inherited(&source, &self.link.cluster);
         let Descriptor { archive, hub, keep_days, .. } = source;
         let (lineage, attested) = (adopted.lineage, row.offline.is_some());
         let takeover = if attested { None } else { Box::pin(self.predecessor(&archive)).await? };
@@ -135,9 +150,9 @@ impl NodeHost<'_> {
         };
         let hub = self.fit(hub).await?;
         let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
-        self.service.step_link(row, LinkStep::Promote(Box::new(promotion))).await?;
+        self.driver.links.step_link(row, LinkStep::Promote(Box::new(promotion))).await?;
         let kind = if transfer.is_failover() { "failover" } else { "switchover" };
-        self.service.node.metrics().links.count_transfer(&row.hub, kind);
+        self.driver.node.metrics().links.count_transfer(&row.hub, kind);
         tracing::info!(
             hub = row.hub,
             kind,
@@ -151,15 +166,15 @@ impl NodeHost<'_> {
 #[async_trait::async_trait]
 impl Host for NodeHost<'_> {
     fn now(&self) -> Timestamp {
-        self.service.now()
+        self.driver.node.time().time_of_day()
     }
 
     fn monotonic(&self) -> Duration {
-        self.service.node.platform().clock.monotonic()
+        self.driver.node.platform().clock.monotonic()
     }
 
     fn member(&self) -> Member {
-        self.service.link_member(&self.link.cluster)
+        self.driver.links.link_member(&self.link.cluster)
     }
 
     fn lineage(&self) -> Option<u64> {
@@ -196,7 +211,7 @@ impl Host for NodeHost<'_> {
         let mut restorable = None;
         if is_current && has_snapshots && archive != self.link.record.archive {
             let placements =
-                self.service.node.catalog().placements(view.id).await.map_err(OperationError::from)?;
+                self.driver.node.catalog().placements(view.id).await.map_err(OperationError::from)?;
             restorable = Some(
                 placements.iter().map(|it| it.lineage(view.lineage()).0).fold(view.lineage().0, u64::max),
             );
@@ -239,11 +254,17 @@ impl Host for NodeHost<'_> {
             );
         }
         let cause = format!("to {}, by {}", record.standby.address, record.request.by);
-        monitor::announce(self.service, &hub, Lifecycle::LinkSwitchoverStarted, record.request.id, cause)
-            .await;
+        monitor::announce(
+            &self.driver.node,
+            &hub,
+            Lifecycle::LinkSwitchoverStarted,
+            record.request.id,
+            cause,
+        )
+        .await;
         // The standby takes the hub's policies from the descriptor.
-        Box::pin(self.service.stores.describe(&view)).await?;
-        Ok(self.service.drain_queues(view.id, record).await?)
+        Box::pin(self.driver.publisher.describe(&view)).await?;
+        Ok(drain_queues(&self.driver.node, view.id, record).await?)
     }
 
     async fn archive_all(&self, within: Duration) -> Result<Vec<u64>, Failure> {
@@ -256,7 +277,7 @@ impl Host for NodeHost<'_> {
 
     async fn list_loss(&self, transfer: &Transfer) -> Result<Loss, Failure> {
         let (view, hub) = self.hub().await?;
-        Ok(Box::pin(self.service.list_loss(&view, &hub, transfer)).await?)
+        Ok(Box::pin(self.driver.losses.list_loss(&view, &hub, transfer)).await?)
     }
 
     async fn retire(&self) -> Result<(), Failure> {
@@ -267,13 +288,13 @@ impl Host for NodeHost<'_> {
 
     async fn follow(&self, record: &Record, is_final: bool) -> Result<Option<StandbyCut>, Failure> {
         let task = if is_final { Task::Finish(()) } else { Task::Follow(()) };
-        let mut reports = self.service.call_stagers(&self.link.row, record, task).await;
+        let mut reports = call_stagers(&self.driver.node, &self.link.row, record, task).await;
         if !is_final {
             // The heartbeat tells the owner, even while its hub is idle.
-            let layout = self.service.node.catalog().cached();
-            self.service.stores.check_encryption(&layout).map_err(OperationError::from)?;
+            let layout = self.driver.node.catalog().cached();
+            self.driver.stores.check_encryption(&layout).map_err(OperationError::from)?;
         }
-        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
+        let error = first_error(&reports);
         // The owner's first snapshot is still being uploaded.
         let error = error.filter(|error| is_final || error.code() != &codes::NO_RESTORE_POINT);
         // Only a failover uses tables that have stopped at damage.
@@ -284,19 +305,20 @@ impl Host for NodeHost<'_> {
         };
         if is_final {
             let (_, descriptor) =
-                self.service.stores.bucket(&self.link.row.url)?.open(&record.archive).await?;
+                self.driver.stores.bucket(&self.link.row.url)?.open(&record.archive).await?;
             cut.adopted.owner = self.fit(descriptor.hub).await?.owner.unwrap_or_default();
         }
         Ok(Some(cut))
     }
 
     async fn found(&self, record: &Record, transfer: &Transfer) -> Result<(), Failure> {
-        let (service, row) = (self.service, &self.link.row);
+        let (driver, row) = (self.driver, &self.link.row);
         if row.offline.is_some() {
-            let descriptor = Box::pin(service.stored_descriptor(self.link)).await?;
+            let descriptor = Box::pin(self.stored_descriptor()).await?;
             return Ok(Box::pin(self.promote(record, transfer, descriptor, None)).await?);
         }
-        let (archive, descriptor) = service.stores.bucket(&row.url)?.open(&transfer.archive).await?;
+        let (archive, descriptor) = driver.stores.bucket(&row.url)?.open(&transfer.archive).await?;
+        let descriptor = Box::pin(archive.bucket.with_subscriptions(descriptor)).await?;
         // A restore competes for the same claim, unless it has taken over a later archive. `activate` writes the record.
         let claim = Claim { by: LINK_CLAIMANT.to_owned(), at: self.now().into() };
         let stored = Histories::load_records(&archive.bucket, &row.hub).await?;
@@ -309,10 +331,10 @@ impl Host for NodeHost<'_> {
     }
 
     async fn activate(&self) -> Result<bool, Failure> {
-        let ((view, hub), row, node) = (self.hub().await?, &self.link.row, &self.service.node);
+        let ((view, hub), row, node) = (self.hub().await?, &self.link.row, &self.driver.node);
         let upload =
             if row.offline.is_some() { DescriptorUpload::Skipped } else { DescriptorUpload::Required };
-        Box::pin(self.service.stores.start_backup(&view, &hub, upload)).await?;
+        Box::pin(self.driver.publisher.start_backup(&view, &hub, upload)).await?;
         // The standby's nodes are the first voters.
         if row.nodes.len() < view.replicas_min as usize
             && count_under_replicated(node, &view, Voters::Placeable).await.map_err(OperationError::from)? > 0

@@ -1,29 +1,30 @@
 //! Lists the client requests that a failover left behind.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use archive::link::{Heartbeat, Loss, LostRequest, Record, Transfer};
+use archive::link::{Heartbeat, Loss, LostRequest, Transfer};
+use archive::stage::Entries;
 use archive::stage::standby::cut_point;
-use archive::stage::{Entries, Meter};
-use archive::{Archive, Error, Timeline};
+use archive::{Archive, Error, Meter, Timeline};
+use engine::catalog::HubView;
 use engine::catalog::backup::CutPoint;
-use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
-use futures_util::future::{BoxFuture, try_join_all};
-use node::Hub;
-use node::catalog::access::audit_event;
+use futures_util::future::try_join_all;
+use node::{Hub, Node};
 use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
 
 use super::host::refuse_fork;
+use super::queues::queued_writes;
 use super::relocation::MOVES_MAX;
 use super::report::retired_copy;
-use super::{refused, with_remedy};
-use crate::backup::BackupService;
-use crate::backup::manage::archive_barrier;
+use super::{LinkRecords, refused, with_remedy};
+use crate::backup::flush::archive_barrier;
 use crate::backup::replay::{client_request, for_each_applied};
+use crate::backup::{ObjectStores, Scratch};
 
 /// The size of a loss report, which is one object. That is about a million requests.
 const LISTED_BYTES_MAX: usize = 96 << 20;
@@ -67,7 +68,16 @@ pub(super) async fn archived_beyond(
     Ok(requests)
 }
 
-impl BackupService {
+/// Lists on an old owner what a failover has lost.
+#[derive(Debug, Clone)]
+pub(super) struct LossLister {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    /// When this process started.
+    pub(super) started: Timestamp,
+}
+
+impl LossLister {
     /// Runs on the old owner, whose hub is frozen. It fails only if a later attempt may succeed.
     pub(super) async fn list_loss(
         &self,
@@ -76,7 +86,7 @@ impl BackupService {
         transfer: &Transfer,
     ) -> Result<Loss, OperationError> {
         let store = self.stores.link_store_at(&view.backup.url, &view.name)?;
-        let queued = self.queued_writes(view.id, u64::MAX).await?;
+        let queued = queued_writes(&self.node, view.id, u64::MAX).await?;
         let cluster = self.node.catalog().backups().await?.cluster;
         let beat = store.heartbeat(&cluster).await?;
         let mut loss = if view.backup.archive == transfer.archive {
@@ -114,32 +124,6 @@ impl BackupService {
         Ok(Loss { note: loss.note.trim_end().to_owned(), is_disk_checked: true, ..loss })
     }
 
-    /// Completes an earlier release's receipt that lacks only the proof of the old owner's disks. Safe to repeat.
-    pub fn attest_link_receipt<'a>(
-        &'a self,
-        hub: &'a str,
-        id: u64,
-        by: &'a str,
-    ) -> BoxFuture<'a, Result<api::LinkReceipt, OperationError>> {
-        Box::pin(async move {
-            let (link, receipt) = (self.current_link(hub).await?, self.link_receipt(hub, id).await?);
-            if receipt.complete {
-                return Ok(receipt);
-            }
-            if link.row.offline.is_some() || link.record.attest_disk(id, by).is_none() {
-                return Err(refused(format!(
-                    "an attestation cannot complete receipt {id}: it needs the link's store and an otherwise exact report. {}",
-                    receipt.note.unwrap_or_default()
-                )));
-            }
-            let event =
-                audit_event(AdminOp::FailOverLink, hub, &format!("receipt {id}; latest disk attested"));
-            self.node.catalog().record_audit_event(by, event).await?;
-            self.update_record(&link, &|it: &Record| it.attest_disk(id, by)).await?;
-            self.link_receipt(hub, id).await
-        })
-    }
-
     /// Whether the log that this cluster has just archived lacks a command of the owner's last heartbeat.
     async fn lacks_reported_commands(
         &self,
@@ -152,7 +136,7 @@ impl BackupService {
         let Some(Heartbeat { at, indexes, .. }) = beat.filter(|it| it.archive == archive.id) else {
             return Ok(false);
         };
-        let (at, started, meter) = (Timestamp::from(at), self.stores.started, Meter::default());
+        let (at, started, meter) = (Timestamp::from(at), self.started, Meter::default());
         let latest = at.plus(HEARTBEAT_SPAN);
         let latest = if at < started { latest.min(started) } else { latest };
         for ((partition, index), (kept, end)) in (0..).zip(indexes).zip(transfer.cut.indexes.iter().zip(ends))
@@ -175,35 +159,14 @@ impl BackupService {
         Ok(false)
     }
 
-    /// Runs on a copy of the owner that a fork has frozen. A receipt that the other copy has completed lacks its writes.
-    ///
-    /// Returns `false` if it must be repeated.
-    pub(super) async fn dispute_receipt(&self, view: &HubView) -> Result<bool, OperationError> {
-        let (lineage, mut url) = (view.lineage().0, view.backup.url.clone());
-        for _ in 0..MOVES_MAX {
-            let store = self.stores.link_store_at(&url, &view.name)?;
-            let Some(newest) = store.newest().await? else { break };
-            if let Some(revised) = newest.revise(lineage, None) {
-                return Ok(store.append(&revised).await?);
-            }
-            let Some(moved) = newest.moved else {
-                return Ok(newest
-                    .transfers
-                    .iter()
-                    .all(|it| it.from_lineage != lineage || it.reported().is_some()));
-            };
-            url = moved.url;
-        }
-        Ok(true)
-    }
-
     async fn applied_beyond(
         &self,
         archive: Archive,
         transfer: &Transfer,
         ends: Vec<u64>,
     ) -> Result<Loss, OperationError> {
-        let (cut, scratch, pinned) = (cut_points(&archive, transfer).await?, self.scratch(), archive.clone());
+        let (cut, scratch, pinned) =
+            (cut_points(&archive, transfer).await?, Scratch::new(&self.node), archive.clone());
         let work = async move || {
             let (mut requests, mut note, meter) = (Vec::new(), String::new(), Meter::default());
             let mut bytes = 0;
@@ -230,6 +193,30 @@ impl BackupService {
             Ok(Loss { requests, note, ..Loss::default() })
         };
         self.stores.staging(&pinned, work).await
+    }
+}
+
+impl LinkRecords {
+    /// Runs on a copy of the owner that a fork has frozen. A receipt that the other copy has completed lacks its writes.
+    ///
+    /// Returns `false` if it must be repeated.
+    pub(super) async fn dispute_receipt(&self, view: &HubView) -> Result<bool, OperationError> {
+        let (lineage, mut url) = (view.lineage().0, view.backup.url.clone());
+        for _ in 0..MOVES_MAX {
+            let store = self.stores.link_store_at(&url, &view.name)?;
+            let Some(newest) = store.newest().await? else { break };
+            if let Some(revised) = newest.revise(lineage, None) {
+                return Ok(store.append(&revised).await?);
+            }
+            let Some(moved) = newest.moved else {
+                return Ok(newest
+                    .transfers
+                    .iter()
+                    .all(|it| it.from_lineage != lineage || it.reported().is_some()));
+            };
+            url = moved.url;
+        }
+        Ok(true)
     }
 
     /// The changes of ownership that the hub's link has receipts for, if it has a link.

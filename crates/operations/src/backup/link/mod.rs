@@ -3,7 +3,9 @@
 //! The catalog leader runs one controller per link (`runner`, `host`). Every node checks the ownership of its linked
 //! hubs (`gatekeeper`), and the future voters of a standby keep its tables (`stager`) until `promoter` founds the hub.
 
+mod archives;
 mod cleanup;
+mod creation;
 mod discovery;
 mod fences;
 mod gatekeeper;
@@ -11,43 +13,128 @@ mod host;
 mod loss;
 mod monitor;
 mod offline;
-mod operations;
+pub(super) mod pending_fences;
 mod promoter;
 mod pruning;
 mod queues;
+mod records;
 mod relocation;
 mod removal;
 mod report;
 mod runner;
 mod stager;
-pub(super) mod unfenced;
+mod transfer;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use archive::link::{LinkStore, Member, Record, promotion};
-use engine::catalog::backup::{Backups, ChangeLink, LinkRow, LinkStep, ObservedRecord, PendingFence};
-use engine::catalog::{Command, HubView};
+use archive::link::{Member, Record, promotion};
+use engine::catalog::HubView;
+use engine::catalog::backup::{Backups, LinkRow, ObservedRecord, PendingFence};
 use node::for_each_open_hub;
-use node::leases::steps::BY;
 use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
-use super::BackupService;
+use self::creation::LinkCreator;
+pub(super) use self::fences::FenceWriter;
+pub(crate) use self::host::LinkDriver;
+use self::loss::LossLister;
+pub(crate) use self::promoter::Promoter;
+pub(super) use self::records::LinkRecords;
+pub(super) use self::relocation::LinkMover;
+use self::removal::LinkRemover;
+pub(super) use self::report::LinkReporter;
+pub(super) use self::stager::Stagers;
+use self::transfer::LinkTransfers;
+use crate::backup::ObjectStores;
+use crate::backup::history::Registers;
+use crate::backup::publish::Publisher;
 
-pub(crate) use promoter::Promoter;
-
-/// The part of [`BackupService`] that links use.
-#[derive(Debug, Default)]
-pub(super) struct LinkRuntime {
-    address: OnceLock<String>,
-    stagers: stager::Stagers,
+/// The parts that run a node's links.
+#[derive(Debug)]
+pub struct LinkService {
+    /// `link create`.
+    pub creator: LinkCreator,
+    /// `link status` and `link receipt`.
+    pub reporter: LinkReporter,
+    /// `link switchover` and `link failover`.
+    pub transfers: LinkTransfers,
+    /// `link delete`.
+    pub remover: LinkRemover,
+    pub(crate) driver: Arc<LinkDriver>,
+    pub(super) records: LinkRecords,
+    pub(super) mover: LinkMover,
+    pub(super) fences: FenceWriter,
+    pub(super) stagers: Arc<Stagers>,
 }
 
-impl LinkRuntime {
-    pub(super) fn close_tables(&self) {
-        self.stagers.clear();
+impl LinkService {
+    /// `listens` stands in for an unset `link.address`.
+    pub(super) fn new(
+        stores: &Arc<ObjectStores>,
+        registers: &Registers,
+        publisher: &Publisher,
+        listens: String,
+    ) -> Self {
+        let node = stores.node();
+        let address = node.config().link.address.clone().unwrap_or(listens);
+        let links = LinkRecords { node: node.clone(), stores: stores.clone(), address };
+        let mover = LinkMover { node: node.clone(), stores: stores.clone(), links: links.clone() };
+        let reporter = LinkReporter { node: node.clone(), stores: stores.clone(), links: links.clone() };
+        let losses =
+            LossLister { node: node.clone(), stores: stores.clone(), started: node.time().time_of_day() };
+        Self {
+            creator: LinkCreator {
+                node: node.clone(),
+                stores: stores.clone(),
+                links: links.clone(),
+                reporter: reporter.clone(),
+            },
+            transfers: LinkTransfers {
+                node: node.clone(),
+                stores: stores.clone(),
+                links: links.clone(),
+                mover: mover.clone(),
+                reporter: reporter.clone(),
+            },
+            remover: LinkRemover {
+                node: node.clone(),
+                stores: stores.clone(),
+                links: links.clone(),
+                registers: registers.clone(),
+            },
+            fences: FenceWriter {
+                node: node.clone(),
+                stores: stores.clone(),
+                links: links.clone(),
+                registers: registers.clone(),
+            },
+            driver: Arc::new(LinkDriver {
+                node: node.clone(),
+                stores: stores.clone(),
+                links: links.clone(),
+                mover: mover.clone(),
+                losses,
+                publisher: publisher.clone(),
+            }),
+            stagers: Arc::new(Stagers::new(stores)),
+            records: links,
+            mover,
+            reporter,
+        }
+    }
+
+    pub(super) fn spawn(&self, tasks: &Supervisor) {
+        let (node, stores) = (&self.records.node, Arc::clone(&self.records.stores));
+        for_each_open_hub(node.hub_registry(), tasks, "link gatekeeper", move |hub| {
+            gatekeeper::run(Arc::clone(&stores), hub)
+        });
+        tasks.spawn("link stager", &self.stagers, |stagers, _| async move { stagers.serve_stagers().await });
+        queues::spawn(node, tasks);
+        discovery::spawn(&self.records, tasks);
+        runner::spawn(&self.driver, &self.reporter, tasks);
+        cleanup::spawn(node, &self.stagers, tasks);
     }
 }
 
@@ -124,62 +211,5 @@ fn observed(record: &Record) -> ObservedRecord {
         number: record.number,
         owner_address: address.unwrap_or("(unknown)").to_owned(),
         record: record.encode_to_vec().into(),
-    }
-}
-
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) {
-    service.links.address.get_or_init(|| service.node.config().link.address.clone().unwrap_or(listens));
-    let shared = Arc::clone(service);
-    for_each_open_hub(&service.node, tasks, "link gatekeeper", move |hub| {
-        gatekeeper::run(Arc::clone(&shared), hub)
-    });
-    tasks.spawn("link stager", service, |service, _| async move { service.serve_stagers().await });
-    tasks.spawn("link queue check", service, |service, _| async move { service.serve_queue_checks().await });
-    discovery::spawn(service, tasks);
-    runner::spawn(service, tasks);
-    cleanup::spawn(service, tasks);
-}
-
-impl BackupService {
-    async fn link(&self, hub: &str) -> Result<Link, OperationError> {
-        let backups = self.node.catalog().backups().await?;
-        let hubs = self.node.catalog().hubs().await?;
-        let Some(row) = backups.links.iter().find(|row| row.hub == hub) else {
-            let mut why = format!("task hub {hub:?} has no link in this cluster");
-            let pending = unfenced::warnings(backups.fences.iter().filter(|it| it.hub == hub), &hubs);
-            why.extend(pending.iter().map(|it| format!("; {}: {}", it.code, it.detail)));
-            return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
-        };
-        Link::new(row, &backups, &hubs)
-    }
-
-    /// Refuses to thaw a hub that its link is retiring.
-    pub(super) async fn check_not_stepping_down(&self, view: &HubView) -> Result<(), OperationError> {
-        let name = &view.name;
-        if view.backup.link.is_none() || !self.link(name).await?.is_superseded() {
-            return Ok(());
-        }
-        let why = format!("the standby has taken over task hub {name:?}; see `outlast link status {name}`");
-        Err(OperationError::Coded(&codes::HUB_SUPERSEDED, why))
-    }
-
-    fn link_store(&self, row: &LinkRow) -> Result<LinkStore, OperationError> {
-        Ok(LinkStore::new(self.stores.bucket(&row.url)?, &row.hub))
-    }
-
-    fn link_member(&self, cluster: &str) -> Member {
-        Member { cluster: cluster.to_owned(), address: self.links.address.get().cloned().unwrap_or_default() }
-    }
-
-    /// Commits a step that no caller asked for.
-    async fn step_link(&self, row: &LinkRow, step: LinkStep) -> Result<(), OperationError> {
-        let change = ChangeLink { hub: row.hub.clone(), reserved: row.reserved, step: Some(step) };
-        if change.audit_text().is_none() {
-            self.node.catalog().change_hub(&row.hub, Command::ChangeLink(change)).await?;
-        } else {
-            Box::pin(self.change(&row.hub, BY, Command::ChangeLink(change))).await?;
-            self.node.refresh_hubs();
-        }
-        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Turns a link's state into metrics, health and feed events. It runs beside the controller, whose steps may hang.
 //!
-//! It also starts the upkeep that this state calls for: a snapshot for a standby at a gap, and pruning.
+//! It also starts the maintenance that this state calls for: a snapshot for a standby at a gap, and pruning.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,27 +15,28 @@ use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::ReportBackup;
 use engine::partition::maintenance::{Barrier, Operation};
 use futures_util::future::BoxFuture;
-use node::Hub;
 use node::jobs::{Job, JobError, Next};
+use node::{Hub, Node};
 use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::observe::metrics::{BackupReporter, LinkGauges};
 
-use super::Link;
-use crate::backup::BackupService;
+use super::{Link, LinkRecords, LinkReporter};
 
 const MONITOR_EVERY: Duration = Duration::from_secs(1);
 /// The pause while the link is ready and unchanged, because each look takes requests to the store.
 const QUIET_EVERY: Duration = Duration::from_secs(10);
 const PRUNE_EVERY: Duration = Duration::from_secs(60 * 60);
 /// A long backlog is pruned over several rounds.
-const UPKEEP_WAIT: Duration = Duration::from_secs(10);
+const MAINTENANCE_WAIT: Duration = Duration::from_secs(10);
 /// The first and the longest pause between snapshots for a standby that remains at a gap.
 const SNAPSHOT_PAUSE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(60 * 60));
 const ANNOUNCE_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) struct Monitor {
-    service: Arc<BackupService>,
+    node: Arc<Node>,
+    links: LinkRecords,
+    reporter: LinkReporter,
     name: String,
     gauges: LinkGauges,
     /// The health finding, while the link has a problem.
@@ -51,10 +52,12 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    pub(super) fn new((service, name): (Arc<BackupService>, String)) -> Self {
-        let gauges = service.node.metrics().links.gauges(&name);
+    pub(super) fn new((links, reporter, name): (LinkRecords, LinkReporter, String)) -> Self {
+        let gauges = links.node.metrics().links.gauges(&name);
         Self {
-            service,
+            node: Arc::clone(&links.node),
+            links,
+            reporter,
             name,
             gauges,
             health: None,
@@ -65,11 +68,11 @@ impl Monitor {
         }
     }
 
-    async fn keep_up(&mut self, link: &Link, status: &HubLink, now: Duration) -> Result<(), OperationError> {
+    async fn maintain(&mut self, link: &Link, status: &HubLink, now: Duration) -> Result<(), OperationError> {
         if status.state == LinkState::Ready {
             self.snapshot = (Duration::ZERO, SNAPSHOT_PAUSE.0);
             if self.pruned.0 != link.record.number || now >= self.pruned.1 {
-                let outcome = self.service.prune_link(link).await;
+                let outcome = self.links.prune_link(link).await;
                 self.pruned = (link.record.number, now + PRUNE_EVERY);
                 outcome?;
             }
@@ -77,7 +80,7 @@ impl Monitor {
             && status.problem.as_ref().is_some_and(|it| it.code == codes::BACKUP_DAMAGED.id)
             && now >= self.snapshot.0
         {
-            let (_, hub) = Box::pin(self.service.node.current_hub(&self.name)).await?;
+            let (_, hub) = Box::pin(self.node.hubs().current(&self.name)).await?;
             hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await?;
             tracing::info!(
                 hub = self.name,
@@ -92,31 +95,31 @@ impl Monitor {
 impl Job for Monitor {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let Self { service, name, gauges, health, announced, quiet, .. } = self;
-            let (name, metrics) = (name.as_str(), service.node.metrics());
-            let link = service.link(name).await?;
-            let now = service.node.platform().clock.monotonic();
+            let Self { node, links, reporter, name, gauges, health, announced, quiet, .. } = self;
+            let (name, metrics) = (name.as_str(), node.metrics());
+            let link = links.link(name).await?;
+            let now = node.platform().clock.monotonic();
             if quiet.as_ref().is_some_and(|(row, until)| *row == link.row && now < *until) {
                 return Ok(Next::Pause(MONITOR_EVERY));
             }
-            let status = Box::pin(service.describe_link(&link)).await;
+            let status = Box::pin(reporter.describe_link(&link)).await;
             let problem = status.problem.as_ref();
             gauges.set(status.role == LinkRole::Owner, status.lag_ms, problem.map(|it| it.code.as_str()));
             if let Some(problem) = problem {
                 let (code, cause) = (&codes::LINK_DEGRADED, problem.detail.as_str());
-                let reporter = health.get_or_insert_with(|| metrics.backups.reporter(name));
-                if reporter.report(None, Some((code, cause.to_owned()))) {
+                let finding = health.get_or_insert_with(|| metrics.backups.reporter(name));
+                if finding.report(None, Some((code, cause.to_owned()))) {
                     tracing::warn!(code = code.id, hub = name, cause, "{}", code.title);
                 }
             } else {
                 *health = None;
             }
-            let hub = link.view.as_ref().and_then(|view| service.node.open_hub_of(view.id));
+            let hub = link.view.as_ref().and_then(|view| node.hub_registry().by_id(view.id));
             let mut current = BTreeMap::new();
             for (what, record, cause) in events(&link.record, &status) {
                 if let Some(hub) = &hub
                     && (announced.get(&what) == Some(&record)
-                        || announce(service, hub, what, record, cause).await)
+                        || announce(node, hub, what, record, cause).await)
                 {
                     current.insert(what, record);
                 }
@@ -124,8 +127,9 @@ impl Job for Monitor {
             *announced = current;
             let is_quiet = status.state == LinkState::Ready && problem.is_none();
             *quiet = is_quiet.then(|| (link.row.clone(), now + QUIET_EVERY));
-            let upkeep = tokio::time::timeout(UPKEEP_WAIT, Box::pin(self.keep_up(&link, &status, now))).await;
-            if let Ok(Err(why)) = upkeep {
+            let maintenance =
+                tokio::time::timeout(MAINTENANCE_WAIT, Box::pin(self.maintain(&link, &status, now))).await;
+            if let Ok(Err(why)) = maintenance {
                 tracing::debug!(hub = self.name, %why, "the upkeep of a link is postponed");
             }
             Ok(Next::Pause(MONITOR_EVERY))
@@ -169,14 +173,8 @@ fn events(record: &Record, status: &HubLink) -> Vec<(Lifecycle, u64, String)> {
 }
 
 /// Appends an event to the hub's feed, which drops repeats. Returns `false` if it must be sent again.
-pub(super) async fn announce(
-    service: &BackupService,
-    hub: &Hub,
-    what: Lifecycle,
-    record: u64,
-    cause: String,
-) -> bool {
-    if !service.node.config().events.keeps(hub.name()) {
+pub(super) async fn announce(node: &Node, hub: &Hub, what: Lifecycle, record: u64, cause: String) -> bool {
+    if !hub.has_feed(node.config()) {
         return true;
     }
     let report =

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 
 use api::{FailoverPlan, HubLink};
-use archive::link::{Host, Record, Request, StandbyCut, State};
+use archive::link::{Host as _, Record, Request, StandbyCut, State};
 use archive::objects::Descriptor;
-use engine::catalog::backup::{LinkRow, LinkStep, OfflineFailover, OfflineStep};
+use engine::catalog::backup::LinkRow;
 use engine::time::Timestamp;
 use procedures::OperationError;
 
 use super::host::NodeHost;
-use super::operations::{ALIVE_WITHIN, plan_of};
-use super::stager::{Report, Task, best_copy};
-use super::{Link, observed, refused, unfenced};
-use crate::backup::BackupService;
+use super::stager::{Report, Task, best_copy, call_stagers, first_error};
+use super::transfer::{ALIVE_WITHIN, plan_of};
+use super::{Link, LinkTransfers, pending_fences, refused};
 
 fn no_copy(hub: &str) -> OperationError {
     refused(format!(
@@ -41,26 +40,27 @@ fn choose_copy(link: &Link, reports: &BTreeMap<u64, Report>) -> Option<(Descript
     if link.row.offline_version() <= 1 { begun.or(best) } else { best.or(begun) }
 }
 
-impl BackupService {
+impl LinkTransfers {
     pub(super) async fn offline_plan(&self, link: &Link) -> Result<FailoverPlan, OperationError> {
-        self.stores.require_relocation().await?;
         let (row, hub) = (&link.row, &link.row.hub);
         if link.view.is_some() {
             return Err(refused(format!(
                 "this cluster already has task hub {hub:?}; see `outlast link status {hub}`"
             )));
         }
-        let seen = self.link_heartbeat(link, &link.peer().cluster).await.map(|it| Timestamp::from(it.at));
-        if !link.is_owner() && seen.is_some_and(|at| self.now().since(at) < ALIVE_WITHIN) {
+        let seen =
+            self.links.link_heartbeat(link, &link.peer().cluster).await.map(|it| Timestamp::from(it.at));
+        if !link.is_owner() && seen.is_some_and(|at| self.node.time().time_of_day().since(at) < ALIVE_WITHIN)
+        {
             return Err(refused(format!(
                 "the store is reachable and the owner wrote to it seconds ago; run `outlast link switchover {hub}`, \
                  or `outlast link failover {hub}`"
             )));
         }
-        let mut reports = self.call_stagers(row, &link.record, Task::Status(())).await;
+        let mut reports = call_stagers(&self.node, row, &link.record, Task::Status(())).await;
         // The tables may still be opening. Waiting for them would interrupt a download from a store that works.
         if seen.is_none() && best_copy(&reports).is_none() {
-            reports = self.call_stagers(row, &link.record, Task::Inspect(())).await;
+            reports = call_stagers(&self.node, row, &link.record, Task::Inspect(())).await;
         }
         let (descriptor, cut, _) = choose_copy(link, &reports).ok_or_else(|| no_copy(hub))?;
         let mut plan = plan_of(link, &format!("copy of {}", descriptor.archive), &cut, seen);
@@ -72,7 +72,7 @@ impl BackupService {
             "Writes that reached the store but not this cluster are lost too.".to_owned(),
             "The hub has no backup until the store returns, or you enable one elsewhere.".to_owned(),
         ];
-        warnings.extend(unfenced::announce(&unfenced::inherited(&descriptor, &link.cluster)));
+        warnings.extend(pending_fences::announce(&pending_fences::inherited(&descriptor, &link.cluster)));
         if seen.is_some() {
             warnings.push(format!("The store responds. `outlast link failover {hub}` may lose less."));
         }
@@ -97,40 +97,38 @@ impl BackupService {
         let link = Link { record, ..link };
         let holders = link.row.offline.clone().unwrap_or_default().holders;
         let chosen = LinkRow { nodes: holders, ..link.row.clone() };
-        let reports = self.call_stagers(&chosen, &link.record, Task::Status(())).await;
+        let reports = call_stagers(&self.node, &chosen, &link.record, Task::Status(())).await;
         if reports.values().all(|it| !it.error.is_empty()) {
-            self.step_offline(&link, &link.record, Vec::new()).await?;
+            self.links.step_offline(&link, &link.record, Vec::new()).await?;
         }
-        Ok(Box::pin(self.describe_link(&link)).await)
+        Ok(Box::pin(self.reporter.describe_link(&link)).await)
     }
+}
 
-    pub(super) async fn step_offline(
-        &self,
-        link: &Link,
-        record: &Record,
-        holders: Vec<u64>,
-    ) -> Result<(), OperationError> {
-        let state = OfflineFailover { version: link.row.offline_version() + 1, holders };
-        self.step_link(&link.row, LinkStep::Offline(OfflineStep { state, observed: observed(record) })).await
-    }
-
-    pub(super) async fn choose_cut(&self, host: &NodeHost<'_>) -> Result<(), OperationError> {
-        let link = host.link;
-        let mut reports = self.call_stagers(&link.row, &link.record, Task::Inspect(())).await;
-        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
+impl NodeHost<'_> {
+    pub(super) async fn choose_cut(&self) -> Result<(), OperationError> {
+        let link = self.link;
+        let mut reports = call_stagers(&self.driver.node, &link.row, &link.record, Task::Inspect(())).await;
+        let error = first_error(&reports);
         reports.retain(|_, report| report.is_done);
         let (descriptor, mut cut, holders) =
             choose_copy(link, &reports).ok_or_else(|| error.unwrap_or_else(|| no_copy(&link.row.hub)))?;
         if cut.adopted.owner.is_empty() {
-            cut.adopted.owner = host.fit(descriptor.hub).await?.owner.unwrap_or_default();
+            cut.adopted.owner = self.fit(descriptor.hub).await?.owner.unwrap_or_default();
         }
-        let record = link.record.attest(host.member(), (descriptor.archive, cut), self.now());
-        self.step_offline(link, &record, holders).await
+        let record = link.record.attest(
+            self.member(),
+            (descriptor.archive, cut),
+            self.driver.node.time().time_of_day(),
+        );
+        self.driver.links.step_offline(link, &record, holders).await
     }
 
     /// The hub's definition, which the chosen nodes keep with their tables.
-    pub(super) async fn stored_descriptor(&self, link: &Link) -> Result<Descriptor, OperationError> {
-        let reports = self.call_stagers(&link.founders_row(), &link.record, Task::Status(())).await;
+    pub(super) async fn stored_descriptor(&self) -> Result<Descriptor, OperationError> {
+        let link = self.link;
+        let reports =
+            call_stagers(&self.driver.node, &link.founders_row(), &link.record, Task::Status(())).await;
         reports.into_values().find_map(|it| it.descriptor).ok_or_else(|| {
             refused(format!(
                 "the nodes with the newest copy do not respond; start them, or choose another copy with \

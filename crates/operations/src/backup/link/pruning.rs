@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use archive::link::Transfer;
 use engine::catalog::{HubView, TOMBSTONE_SECONDS};
-use node::leases::steps::BY;
+use node::catalog::access::BY;
 use procedures::OperationError;
 
-use super::Link;
-use crate::backup::BackupService;
+use super::{Link, LinkRecords};
 
 const UNDELETE_PERIOD: Duration = Duration::from_secs(TOMBSTONE_SECONDS);
 
@@ -18,7 +17,7 @@ fn is_expired(transfer: &Transfer, age: Duration, is_newest: bool) -> bool {
     lost.is_some_and(|lost| age >= UNDELETE_PERIOD || (lost == 0 && !is_newest))
 }
 
-impl BackupService {
+impl LinkRecords {
     /// The link must be ready, so that both clusters have a current copy.
     pub(super) async fn prune_link(&self, link: &Link) -> Result<(), OperationError> {
         let (catalog, prefix) = (self.node.catalog(), format!("{:.44}-retired-", link.row.hub));
@@ -34,7 +33,7 @@ impl BackupService {
                 };
                 let Some(hub) = retired.iter().find(is_its) else { continue };
                 if hub.deleted.is_some_and(|at| is_expired(transfer, now.since(at), is_newest)) {
-                    Box::pin(self.node.remove_hub(&hub.name, BY)).await?;
+                    Box::pin(self.node.hub_admin().remove(&hub.name, BY)).await?;
                     tracing::info!(hub = hub.name, "removed a retired copy of a linked task hub");
                 }
                 is_newest = false;

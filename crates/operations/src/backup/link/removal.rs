@@ -1,24 +1,27 @@
 //! Ends links, and refuses to erase what may be the last copy of a hub.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::DeleteLinkQuery;
 use archive::Timeline;
 use archive::link::{Heartbeat, Record, State, frozen_by};
-use engine::catalog::backup::{LinkStep, RELOCATION_SINCE};
+use engine::catalog::backup::LinkStep;
 use engine::catalog::{AdminOp, NodeState};
 use engine::id::NodeId;
 use engine::partition::maintenance::Operation;
 use futures_util::future::BoxFuture;
+use node::Node;
 use node::catalog::access::audit_event;
 use procedures::OperationError;
 use runtime::observe::codes;
 use tokio::time::timeout;
 
-use super::stager::{Task, best_copy};
-use super::{Link, refused, with_remedy};
-use crate::backup::BackupService;
+use super::stager::{Task, best_copy, call_stagers};
+use super::{Link, LinkRecords, refused, with_remedy};
+use crate::backup::ObjectStores;
+use crate::backup::history::{Registers, has_lost_fork};
 
 /// How long a forced deletion tries to reach the store.
 const FORCE_WAIT: Duration = Duration::from_secs(5);
@@ -38,7 +41,16 @@ fn keeps_copy((id, state): (u64, NodeState), erased: Option<u64>) -> bool {
     state == NodeState::Active && erased.is_some_and(|erased| erased != id)
 }
 
-impl BackupService {
+/// Deletes links and their pending fences.
+#[derive(Debug, Clone)]
+pub struct LinkRemover {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) links: LinkRecords,
+    pub(super) registers: Registers,
+}
+
+impl LinkRemover {
     /// Ends a link for both clusters. That also cancels a switchover or failover that has not moved ownership yet.
     pub fn delete_link<'a>(
         &'a self,
@@ -50,7 +62,7 @@ impl BackupService {
             if let Some(store) = &options.forget_store {
                 return Box::pin(self.forget_store(hub, store, options.force, by)).await;
             }
-            let known = self.link(hub).await?;
+            let known = self.links.link(hub).await?;
             if !options.discard_copy && Box::pin(self.may_be_last_copy(&known, None)).await {
                 return Err(OperationError::Coded(
                     &codes::CONFIRMATION_MISSING,
@@ -66,17 +78,17 @@ impl BackupService {
             let event = audit_event(operation, hub, &format!("{}{discarded}", known.row.url));
             // The link in the store belongs to the copy that has won.
             if let Some(view) = known.view.as_ref().filter(|_| known.row.offline.is_none())
-                && self.stores.has_lost_fork(view).await
+                && has_lost_fork(&self.node, view).await
             {
                 self.node.catalog().record_audit_event(by, event).await?;
-                return self.step_link(&known.row, LinkStep::Leave(())).await;
+                return self.links.step_link(&known.row, LinkStep::Leave(())).await;
             }
             if options.force {
                 self.node.catalog().record_audit_event(by, event).await?;
                 return Box::pin(self.force_delete(known)).await;
             }
             let remedy = "To leave the link without the store, add --force";
-            let link = self.current_link(hub).await.map_err(|it| with_remedy(it, remedy))?;
+            let link = self.links.current_link(hub).await.map_err(|it| with_remedy(it, remedy))?;
             if link.row.offline.is_none() && link.record.state() == State::Ended {
                 let moving =
                     link.record.moved.map(|it| format!("the link is moving to {}. {remedy}", it.url));
@@ -85,8 +97,8 @@ impl BackupService {
             self.node.catalog().record_audit_event(by, event).await?;
             match link.row.offline {
                 // The pending fence ends the link in the store.
-                Some(_) => self.step_link(&link.row, LinkStep::Abandon(())).await,
-                None => self.end_link(&link).await,
+                Some(_) => self.links.step_link(&link.row, LinkStep::Abandon(())).await,
+                None => self.links.end_link(&link).await,
             }
         })
     }
@@ -95,23 +107,23 @@ impl BackupService {
     /// unless an undecided takeover has frozen it.
     async fn force_delete(&self, known: Link) -> Result<(), OperationError> {
         let hub = known.row.hub.clone();
-        let link = match timeout(FORCE_WAIT, Box::pin(self.current_link(&hub))).await {
+        let link = match timeout(FORCE_WAIT, Box::pin(self.links.current_link(&hub))).await {
             Ok(Ok(link))
                 if link.row.offline.is_none()
                     && !link.is_superseded()
                     && link.record.state() != State::Ended =>
             {
-                return self.end_link(&link).await;
+                return self.links.end_link(&link).await;
             }
             Ok(Ok(link)) => link,
             Ok(Err(_)) | Err(_) => known,
         };
         match &link.view {
             Some(view) if link.is_superseded() => {
-                self.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
+                self.links.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
             }
             Some(_) => {
-                let (_, open) = Box::pin(self.node.current_hub(&hub)).await?;
+                let (_, open) = Box::pin(self.node.hubs().current(&hub)).await?;
                 let freezes = open.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes);
                 let reasons: BTreeSet<_> = freezes.filter(|it| is_released(it, &link.record)).collect();
                 for reason in reasons {
@@ -120,11 +132,9 @@ impl BackupService {
             }
             None => {}
         }
-        let has_fences = self.node.catalog().has_cluster_version(RELOCATION_SINCE).await?;
-        let step = if has_fences { LinkStep::Abandon(()) } else { LinkStep::Leave(()) };
-        self.step_link(&self.link(&hub).await?.row, step).await?;
+        self.links.step_link(&self.links.link(&hub).await?.row, LinkStep::Abandon(())).await?;
         // Opens this node's gate before the caller's next request.
-        drop(Box::pin(self.node.current_hub(&hub)).await);
+        drop(Box::pin(self.node.hubs().current(&hub)).await);
         Ok(())
     }
 
@@ -134,7 +144,7 @@ impl BackupService {
             for row in self.node.catalog().backups().await?.links {
                 let hub = &row.hub;
                 if row.nodes.contains(&node.0)
-                    && Box::pin(self.may_be_last_copy(&self.link(hub).await?, Some(node.0))).await
+                    && Box::pin(self.may_be_last_copy(&self.links.link(hub).await?, Some(node.0))).await
                 {
                     return Err(refused(format!(
                         "the node may hold the last copy of task hub {hub:?}: its store is unreachable or damaged. \
@@ -160,14 +170,19 @@ impl BackupService {
             return false;
         }
         // Even a recent heartbeat may have been the owner's last.
-        if let Some(before) = self.link_heartbeat(link, &record.owner.cluster).await {
+        if let Some(before) = self.links.link_heartbeat(link, &record.owner.cluster).await {
             tokio::time::sleep(Heartbeat::EVERY * 3).await;
-            if self.link_heartbeat(link, &record.owner.cluster).await.is_some_and(|it| it.at != before.at) {
+            if self
+                .links
+                .link_heartbeat(link, &record.owner.cluster)
+                .await
+                .is_some_and(|it| it.at != before.at)
+            {
                 return false;
             }
         }
-        let mut reports = self.call_stagers(row, record, Task::Status(())).await;
-        let nodes = Box::pin(self.node.layout()).await.map(|it| it.nodes).unwrap_or_default();
+        let mut reports = call_stagers(&self.node, row, record, Task::Status(())).await;
+        let nodes = Box::pin(self.node.layouts().read()).await.map(|it| it.nodes).unwrap_or_default();
         reports.retain(|id, _| nodes.iter().any(|it| it.id.0 == *id && keeps_copy((*id, it.state), node)));
         best_copy(&reports).is_none()
     }

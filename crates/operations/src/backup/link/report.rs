@@ -1,5 +1,6 @@
 //! Describes links and their receipts in the types of the admin API.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
@@ -10,13 +11,15 @@ use archive::show_time;
 use engine::catalog::backup::Transferred;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
+use node::Node;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::stager::{Report, Task, best_copy, best_cut};
-use super::{Link, loss, unfenced};
-use crate::backup::BackupService;
-use crate::backup::report::{millis, progress, recorded, warning};
+use super::stager::{Report, Task, best_copy, best_cut, call_stagers_within};
+use super::{Link, LinkRecords, loss, pending_fences};
+use crate::admin::warnings::warning;
+use crate::backup::ObjectStores;
+use crate::backup::report::{millis, progress, recorded};
 
 /// Status matters most while the store is down, so it waits only briefly for it.
 const STORE_WAIT: Duration = Duration::from_secs(2);
@@ -178,7 +181,15 @@ struct StandbyView {
     seen: Option<Timestamp>,
 }
 
-impl BackupService {
+/// Reports the state of links, and their receipts.
+#[derive(Debug, Clone)]
+pub struct LinkReporter {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) links: LinkRecords,
+}
+
+impl LinkReporter {
     /// Every link and pending fence of this cluster.
     pub fn list_links(&self) -> BoxFuture<'_, Result<LinkList, OperationError>> {
         self.links_within(STORE_WAIT)
@@ -193,30 +204,21 @@ impl BackupService {
             let links: Vec<Link> =
                 backups.links.iter().map(|row| Link::new(row, &backups, &hubs)).collect::<Result<_, _>>()?;
             let described: Vec<_> = links.iter().map(|link| self.describe_within(link, wait)).collect();
-            let warnings = unfenced::warnings(&backups.fences, &hubs);
+            let warnings = pending_fences::warnings(&backups.fences, &hubs);
             Ok(LinkList { schema: SCHEMA, links: join_all(described).await, warnings })
         })
     }
 
     /// A link's state, and what a failover would lose now.
     pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, OperationError>> {
-        Box::pin(async move { Ok(Box::pin(self.describe_link(&self.link(hub).await?)).await) })
-    }
-
-    pub(super) async fn link_heartbeat(&self, link: &Link, cluster: &str) -> Option<Heartbeat> {
-        self.heartbeat_within(link, cluster, STORE_WAIT).await
-    }
-
-    async fn heartbeat_within(&self, link: &Link, cluster: &str, wait: Duration) -> Option<Heartbeat> {
-        let store = self.link_store(&link.row).ok()?;
-        tokio::time::timeout(wait, store.heartbeat(cluster)).await.ok()?.ok()?
+        Box::pin(async move { Ok(Box::pin(self.describe_link(&self.links.link(hub).await?)).await) })
     }
 
     /// On the standby by asking its nodes, and on the owner by the standby's heartbeat.
     async fn standby_view(&self, link: &Link, wait: Duration) -> StandbyView {
         let Link { row, record, .. } = link;
         if link.view.is_some() {
-            let beat = self.heartbeat_within(link, &record.standby.cluster, wait).await;
+            let beat = self.links.heartbeat_within(link, &record.standby.cluster, wait).await;
             let seen = beat.as_ref().map(|it| it.at.into());
             let beat = beat.filter(|it| it.archive == record.archive && record.founding().is_none());
             let Heartbeat { through, indexes, problem, .. } = beat.unwrap_or_default();
@@ -225,7 +227,7 @@ impl BackupService {
             let (is_following, through) = (through.is_some(), through.map(Into::into));
             return StandbyView { through, indexes, is_following, problem, download: None, seen };
         }
-        let reports = self.call_stagers_within(row, record, Task::Status(()), wait).await;
+        let reports = call_stagers_within(&self.node, row, record, Task::Status(()), wait).await;
         let (cut, mut errors) = (best_cut(&reports), reports.values().filter_map(|it| recorded(&it.error)));
         let held = cut.clone().or_else(|| Some(best_copy(&reports)?.1));
         // The copy of an idle hub stays current without the key, but could not follow the writes of a switchover.
@@ -248,11 +250,11 @@ impl BackupService {
     async fn describe_within(&self, link: &Link, wait: Duration) -> HubLink {
         let Link { row, record, .. } = link;
         let (owner, standby) = tokio::join!(biased;
-            self.heartbeat_within(link, &record.owner.cluster, wait),
+            self.links.heartbeat_within(link, &record.owner.cluster, wait),
             self.standby_view(link, wait)
         );
         let StandbyView { mut through, indexes, is_following, problem, download, seen } = standby;
-        let (now, limit) = (self.now(), self.node.config().link.lag_warning);
+        let (now, limit) = (self.node.time().time_of_day(), self.node.config().link.lag_warning);
         let peer_seen = if link.is_owner() { seen } else { owner.as_ref().map(|it| it.at.into()) };
         // The record names a new archive only once that is restorable.
         let written =
@@ -269,7 +271,11 @@ impl BackupService {
         }
         let through = through.and_then(known);
         let (lag, problem) = (through.map(|at| now.since(at)), recorded(&row.problem).or(problem));
-        let hub = link.view.as_ref().filter(|_| link.is_owner()).and_then(|it| self.node.open_hub_of(it.id));
+        let hub = link
+            .view
+            .as_ref()
+            .filter(|_| link.is_owner())
+            .and_then(|it| self.node.hub_registry().by_id(it.id));
         let is_closed = hub.is_some_and(|hub| !hub.gate().is_open());
         let is_blocked = is_closed || row.problem.starts_with(codes::BACKUP_STORE_UNAVAILABLE.id);
         let is_following = is_following && !is_blocked && seen.is_none_or(|at| now.since(at) <= OVERDUE);
@@ -306,7 +312,7 @@ impl BackupService {
                 .or(blocked_step_down(link))
                 .or(problem)
                 .or(silent.or(replaced).or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
-            warnings: unfenced::warnings(&link.fences, link.view.as_slice()),
+            warnings: pending_fences::warnings(&link.fences, link.view.as_slice()),
             aborted: Some(record.request.aborted.clone()).filter(|why| !why.is_empty()),
             receipts: record.transfers.iter().map(|transfer| summary(link, transfer)).collect(),
         }
@@ -319,7 +325,7 @@ impl BackupService {
         id: u64,
     ) -> BoxFuture<'a, Result<LinkReceipt, OperationError>> {
         Box::pin(async move {
-            let link = self.link(hub).await?;
+            let link = self.links.link(hub).await?;
             let Some(transfer) = link.record.transfers.iter().find(|transfer| transfer.id == id) else {
                 let why = format!("the link of task hub {hub:?} has no receipt {id}");
                 return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));

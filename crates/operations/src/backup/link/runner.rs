@@ -14,11 +14,12 @@ use procedures::OperationError;
 use runtime::retry::RetryPolicy;
 use runtime::tasks::{Supervisor, TaskSet};
 
-use super::host::NodeHost;
+use super::host::{LinkDriver, NodeHost};
 use super::monitor::Monitor;
-use super::stager::{Task, best_cut};
-use super::{Link, refused, with_remedy};
-use crate::backup::{BackupService, is_in_use};
+use super::stager::{Task, best_cut, call_stagers};
+use super::{Link, LinkReporter, refused, with_remedy};
+use crate::backup::is_in_use;
+use crate::backup::restore::fit;
 
 /// The pause between rounds while ownership is moving, and otherwise.
 pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(50);
@@ -32,19 +33,26 @@ const ASSIGN_EVERY: Duration = Duration::from_secs(10);
 /// A standby's tables move off a node that has been unresponsive for this many failure timeouts.
 const STAGER_TIMEOUTS: u32 = 3;
 
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+pub(super) fn spawn(driver: &Arc<LinkDriver>, reporter: &LinkReporter, tasks: &Supervisor) {
     let parent = tasks.clone();
-    let new = move |service| Links {
-        service,
+    let new = move |(driver, reporter)| Links {
+        driver,
+        reporter,
         running: TaskSet::new(&parent),
         monitors: TaskSet::new(&parent),
         empty_at: None,
     };
-    JobSpec::on_leader("link list").when(is_in_use).spawn(&service.node, tasks, service, new);
+    JobSpec::on_leader("link list").when(is_in_use).spawn(
+        driver.node.jobs(),
+        tasks,
+        &(Arc::clone(driver), reporter.clone()),
+        new,
+    );
 }
 
 struct Links {
-    service: Arc<BackupService>,
+    driver: Arc<LinkDriver>,
+    reporter: LinkReporter,
     /// By hub, store and whether the link is offline, so that no round keeps waiting for a store that was given up.
     running: TaskSet<(String, String, bool)>,
     monitors: TaskSet<String>,
@@ -55,7 +63,7 @@ struct Links {
 impl Job for Links {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let node = &self.service.node;
+            let node = &self.driver.node;
             let generation = node.catalog().cached().cluster_settings.backup_generation;
             if self.empty_at == Some(generation) {
                 return Ok(Next::Idle);
@@ -64,14 +72,19 @@ impl Job for Links {
             self.empty_at = links.is_empty().then_some(generation);
             let keys = links.iter().map(|row| (row.hub.clone(), row.url.clone(), row.offline.is_some()));
             self.running.sync(keys, |(hub, ..), tasks| {
-                let context = (Arc::clone(&self.service), hub.clone());
+                let context = (Arc::clone(&self.driver), hub.clone());
                 // Clients may be waiting for a switchover, so the delay does not grow.
                 let spec = JobSpec::on_leader(format!("link {hub}")).retry(RetryPolicy::new(PAUSE, PAUSE));
-                spec.spawn(node, tasks, &context, LinkJob::new);
+                spec.spawn(node.jobs(), tasks, &context, LinkJob::new);
             });
             self.monitors.sync(links.into_iter().map(|row| row.hub), |hub, tasks| {
-                let context = (Arc::clone(&self.service), hub.clone());
-                JobSpec::on_leader(format!("link {hub} monitor")).spawn(node, tasks, &context, Monitor::new);
+                let context = (self.driver.links.clone(), self.reporter.clone(), hub.clone());
+                JobSpec::on_leader(format!("link {hub} monitor")).spawn(
+                    node.jobs(),
+                    tasks,
+                    &context,
+                    Monitor::new,
+                );
             });
             Ok(Next::Idle)
         })
@@ -79,7 +92,7 @@ impl Job for Links {
 }
 
 struct LinkJob {
-    service: Arc<BackupService>,
+    driver: Arc<LinkDriver>,
     hub: String,
     controller: Controller,
     /// Monotonic time at which the standby's nodes were last chosen.
@@ -91,9 +104,9 @@ struct LinkJob {
 }
 
 impl LinkJob {
-    fn new((service, hub): (Arc<BackupService>, String)) -> Self {
+    fn new((driver, hub): (Arc<LinkDriver>, String)) -> Self {
         Self {
-            service,
+            driver,
             hub,
             controller: Controller::default(),
             assigned: Duration::ZERO,
@@ -107,16 +120,17 @@ impl Job for LinkJob {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             self.link = None;
-            let service = &self.service;
-            self.link = Some(service.link(&self.hub).await?).filter(|it| !it.is_promoting());
+            let driver = &self.driver;
+            self.link = Some(driver.links.link(&self.hub).await?).filter(|it| !it.is_promoting());
             let Some(link) = &mut self.link else { return Ok(Next::Poll(PAUSE)) };
-            let now = service.node.platform().clock.monotonic();
-            let assignment = Box::pin(assign_if_due(service, link, &mut self.assigned)).await;
-            let read = self.read.take().filter(|(number, at)| {
-                *number == link.record.number && now < *at + read_every(service, link)
-            });
+            let now = driver.node.platform().clock.monotonic();
+            let assignment = Box::pin(assign_if_due(driver, link, &mut self.assigned)).await;
+            let read = self
+                .read
+                .take()
+                .filter(|(number, at)| *number == link.record.number && now < *at + read_every(driver, link));
             let outcome =
-                assignment.and(Box::pin(advance(service, &mut self.controller, link, read.is_none())).await);
+                assignment.and(Box::pin(advance(driver, &mut self.controller, link, read.is_none())).await);
             let is_busy = outcome.map_err(|error| JobError(with_lost_store_remedy(error, link).record()))?;
             self.read = read.or(Some((link.record.number, now)));
             let pause = if link.view.is_none() { FOLLOW_PAUSE } else { PAUSE };
@@ -125,23 +139,23 @@ impl Job for LinkJob {
     }
 
     fn set_blocked<'a>(&'a mut self, reason: Option<&'a str>) -> BoxFuture<'a, ()> {
-        Box::pin(report_problem(&self.service, self.link.as_ref(), reason))
+        Box::pin(report_problem(&self.driver, self.link.as_ref(), reason))
     }
 }
 
 /// Sets or clears the link's problem.
-pub(super) async fn report_problem(service: &BackupService, link: Option<&Link>, reason: Option<&str>) {
+pub(super) async fn report_problem(driver: &LinkDriver, link: Option<&Link>, reason: Option<&str>) {
     let problem = reason.unwrap_or_default();
     // Only the code is compared, because a store's message may differ each time.
     if let Some(Link { row, .. }) = link
         && problem.split(' ').next() != row.problem.split(' ').next()
     {
-        drop(service.step_link(row, LinkStep::Report(problem.to_owned())).await);
+        drop(driver.links.step_link(row, LinkStep::Report(problem.to_owned())).await);
     }
 }
 
 pub(super) fn with_lost_store_remedy(error: OperationError, link: &Link) -> OperationError {
-    if !matches!(error, OperationError::Archive(archive::Error::Unavailable(_))) {
+    if !matches!(&error, OperationError::Archive(it) if it.is_unavailable()) {
         return error;
     }
     let hub = &link.row.hub;
@@ -164,8 +178,8 @@ pub(super) fn with_lost_store_remedy(error: OperationError, link: &Link) -> Oper
     with_remedy(error, &remedy)
 }
 
-fn read_every(service: &BackupService, Link { record, view, .. }: &Link) -> Duration {
-    let hub = view.as_ref().and_then(|view| service.node.open_hub_of(view.id));
+fn read_every(driver: &LinkDriver, Link { record, view, .. }: &Link) -> Duration {
+    let hub = view.as_ref().and_then(|view| driver.node.hub_registry().by_id(view.id));
     let is_settled = record.state() == State::Active && record.founding().is_none();
     match hub.map(|hub| hub.gate().state().borrow().record) {
         None if is_settled && view.is_none() => STANDBY_READ_EVERY,
@@ -176,18 +190,18 @@ fn read_every(service: &BackupService, Link { record, view, .. }: &Link) -> Dura
 
 /// Returns whether clients are waiting for the next round.
 async fn advance(
-    service: &BackupService,
+    driver: &LinkDriver,
     controller: &mut Controller,
     link: &Link,
     reads: bool,
 ) -> Result<bool, OperationError> {
     if link.row.offline.is_some() {
-        return Box::pin(service.begin_move(link)).await.map(|()| false);
+        return Box::pin(driver.mover.begin_move(link)).await.map(|()| false);
     }
     if link.record.moved.is_some() && !link.is_superseded() {
-        return Box::pin(service.follow_move(link, &link.record)).await.map(|()| false);
+        return Box::pin(driver.mover.follow_move(link, &link.record)).await.map(|()| false);
     }
-    let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
+    let (store, host) = (driver.links.link_store(&link.row)?, NodeHost { driver, link });
     let record = if reads { Box::pin(read_newest(&host, &store)).await? } else { link.record.clone() };
     let record = Box::pin(controller.act(&host, &store, record)).await?;
     if link.row.moving.is_some()
@@ -195,20 +209,20 @@ async fn advance(
         && record.state() == State::Active
         && !link.is_superseded()
     {
-        Box::pin(service.begin_move(link)).await?;
+        Box::pin(driver.mover.begin_move(link)).await?;
     }
     Ok(record.is_switching())
 }
 
 /// Reads the newest record. Fails if the hub has forked.
 pub(super) async fn read_newest(host: &NodeHost<'_>, store: &LinkStore) -> Result<Record, OperationError> {
-    let (service, link) = (host.service, host.link);
+    let (driver, link) = (host.driver, host.link);
     if let (Err(forked), Some(view)) = (Box::pin(host.check_not_forked()).await, &link.view) {
-        Box::pin(service.dispute_receipt(view)).await?;
+        Box::pin(driver.links.dispute_receipt(view)).await?;
         let newest = store.read_on(link.record.number).await?;
         // While the other copy is the owner, this one must not act on its records, such as a move.
         if newest != link.record && !newest.is_owned_by(&link.cluster, view.lineage().0) {
-            service.step_link(&link.row, LinkStep::Observe(super::observed(&newest))).await?;
+            driver.links.step_link(&link.row, LinkStep::Observe(super::observed(&newest))).await?;
         }
         return Err(forked);
     }
@@ -217,27 +231,27 @@ pub(super) async fn read_newest(host: &NodeHost<'_>, store: &LinkStore) -> Resul
 
 /// Chooses a standby's nodes if it has none, or if `assigned`, the time of the last choice, is long ago.
 pub(super) async fn assign_if_due(
-    service: &BackupService,
+    driver: &LinkDriver,
     link: &mut Link,
     assigned: &mut Duration,
 ) -> Result<(), OperationError> {
-    let now = service.node.platform().clock.monotonic();
+    let now = driver.node.platform().clock.monotonic();
     let is_following = link.view.is_none() && link.row.offline.is_none() && link.record.moved.is_none();
     if is_following && (link.row.nodes.is_empty() || now >= *assigned + ASSIGN_EVERY) {
         *assigned = now;
-        Box::pin(assign(service, link)).await?;
+        Box::pin(assign(driver, link)).await?;
     }
     Ok(())
 }
 
 /// Chooses the hub's future voters. Nodes that have tables keep them while they are eligible.
-async fn assign(service: &BackupService, link: &mut Link) -> Result<(), OperationError> {
+async fn assign(driver: &LinkDriver, link: &mut Link) -> Result<(), OperationError> {
     if link.row.reserved == 0 {
-        return service.step_link(&link.row, LinkStep::Retire(0)).await;
+        return driver.links.step_link(&link.row, LinkStep::Retire(0)).await;
     }
-    let (_, descriptor) = service.stores.bucket(&link.row.url)?.open(&link.record.archive).await?;
-    let layout = service.node.layout().await?;
-    let (hub, founder, _) = service.fit(descriptor.hub, &layout).await?;
+    let (_, descriptor) = driver.stores.bucket(&link.row.url)?.open(&link.record.archive).await?;
+    let layout = driver.node.layouts().read().await?;
+    let (hub, founder, _) = fit(&driver.node, descriptor.hub, &layout).await?;
     let wanted = ReplicasWanted {
         survive: hub.survive(),
         target: Some(hub.replicas_target).filter(|target| *target > 0),
@@ -246,7 +260,7 @@ async fn assign(service: &BackupService, link: &mut Link) -> Result<(), Operatio
         policy: hub.placement.clone(),
         volatile: false,
     };
-    let timeout = service.node.config().peers.silence_max * STAGER_TIMEOUTS;
+    let timeout = driver.node.config().peers.failure_timeout * STAGER_TIMEOUTS;
     let policy = hub.placement.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
     let is_eligible = |id: &u64| {
         layout.absent.nodes.get(&NodeId(*id)).is_none_or(|it| layout.absent.at < it.since + timeout)
@@ -273,12 +287,12 @@ async fn assign(service: &BackupService, link: &mut Link) -> Result<(), Operatio
     let leaving: Vec<u64> = leaving.copied().collect();
     if !leaving.is_empty() {
         let staying = LinkRow { nodes: nodes.clone(), ..link.row.clone() };
-        if best_cut(&service.call_stagers(&staying, &link.record, Task::Status(())).await).is_none() {
+        if best_cut(&call_stagers(&driver.node, &staying, &link.record, Task::Status(())).await).is_none() {
             nodes.extend(leaving);
         }
     }
     if nodes != link.row.nodes {
-        service.step_link(&link.row, LinkStep::Assign(Placed { nodes: nodes.clone() })).await?;
+        driver.links.step_link(&link.row, LinkStep::Assign(Placed { nodes: nodes.clone() })).await?;
         link.row.nodes = nodes;
     }
     Ok(())

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use archive::link::{Heartbeat, LinkStore, Record, StandbyCut};
 use archive::objects::Descriptor;
-use archive::stage::Meter;
 use archive::stage::standby::{Standby, TableSet, Upstream, has_passed};
-use archive::{Archive, Bucket, Error};
-use engine::catalog::backup::{BACKUP_SINCE, LinkRow, Transferred};
+use archive::{Archive, Bucket, Error, Meter};
+use engine::catalog::backup::{LinkRow, Transferred};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::time::Timestamp;
 use futures_util::future::join_all;
+use node::Node;
 use peers::node_calls::{NodeCall, Service};
 use procedures::OperationError;
 use prost::Message;
@@ -23,7 +23,7 @@ use runtime::observe::codes;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::backup::{BackupService, off_runtime, sources};
+use crate::backup::{ObjectStores, off_runtime, sources};
 
 const CALL: NodeCall<Call, Report> = NodeCall::protobuf(Service::StandbyStager);
 /// A longer task continues, and a later call finds it finished.
@@ -117,6 +117,11 @@ pub(super) fn best_copy(reports: &BTreeMap<u64, Report>) -> Option<(Descriptor, 
     })
 }
 
+/// The error of the first node that reports one.
+pub(super) fn first_error(reports: &BTreeMap<u64, Report>) -> Option<OperationError> {
+    reports.values().find_map(|it| OperationError::recorded(&it.error))
+}
+
 /// The furthest cut that any node holds.
 pub(super) fn best_cut(reports: &BTreeMap<u64, Report>) -> Option<StandbyCut> {
     let cuts = reports.values().filter_map(|report| report.cut.as_ref());
@@ -182,24 +187,6 @@ impl Stager {
     }
 }
 
-/// By reserved hub id.
-#[derive(Debug, Default)]
-pub(super) struct Stagers(Mutex<BTreeMap<u32, Arc<Stager>>>);
-
-impl Stagers {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<Stager>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.all().is_empty()
-    }
-
-    pub(super) fn clear(&self) {
-        self.all().clear();
-    }
-}
-
 impl Call {
     /// A hash, because the archive id comes from the store and must not shape a path.
     fn suffix(&self) -> String {
@@ -208,37 +195,62 @@ impl Call {
     }
 }
 
-impl BackupService {
-    /// Runs a task on each of the standby's nodes. Returns the reports that arrive in time, by node.
-    pub(super) async fn call_stagers(
-        &self,
-        row: &LinkRow,
-        record: &Record,
-        task: Task,
-    ) -> BTreeMap<u64, Report> {
-        let wait = if task == Task::Status(()) { STATUS_WAIT } else { TASK_WAIT };
-        self.call_stagers_within(row, record, task, wait).await
+/// Runs a task on each of the standby's nodes. Returns the reports that arrive in time, by node.
+pub(super) async fn call_stagers(
+    node: &Node,
+    row: &LinkRow,
+    record: &Record,
+    task: Task,
+) -> BTreeMap<u64, Report> {
+    let wait = if task == Task::Status(()) { STATUS_WAIT } else { TASK_WAIT };
+    call_stagers_within(node, row, record, task, wait).await
+}
+
+pub(super) async fn call_stagers_within(
+    node: &Node,
+    row: &LinkRow,
+    record: &Record,
+    task: Task,
+    wait: Duration,
+) -> BTreeMap<u64, Report> {
+    let call = Call {
+        hub: row.hub.clone(),
+        url: row.url.clone(),
+        reserved: row.reserved,
+        archive: record.archive.clone(),
+        lineage: if let Task::Promote(cut) = &task { cut.adopted.lineage } else { record.next_lineage() },
+        owner: record.owner.cluster.clone(),
+        task: Some(task),
+    };
+    let calls = row.nodes.iter().map(|id| CALL.call(node.gateway(), NodeId(*id), &call, wait));
+    let reports = join_all(calls).await;
+    cap_times(row.nodes.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?))).collect())
+}
+
+/// The standby tables on this node.
+#[derive(Debug)]
+pub(in crate::backup) struct Stagers {
+    node: Arc<Node>,
+    stores: Arc<ObjectStores>,
+    /// By reserved hub id.
+    all: Mutex<BTreeMap<u32, Arc<Stager>>>,
+}
+
+impl Stagers {
+    pub(super) fn new(stores: &Arc<ObjectStores>) -> Self {
+        Self { node: Arc::clone(stores.node()), stores: Arc::clone(stores), all: Mutex::default() }
     }
 
-    pub(super) async fn call_stagers_within(
-        &self,
-        row: &LinkRow,
-        record: &Record,
-        task: Task,
-        wait: Duration,
-    ) -> BTreeMap<u64, Report> {
-        let call = Call {
-            hub: row.hub.clone(),
-            url: row.url.clone(),
-            reserved: row.reserved,
-            archive: record.archive.clone(),
-            lineage: if let Task::Promote(cut) = &task { cut.adopted.lineage } else { record.next_lineage() },
-            owner: record.owner.cluster.clone(),
-            task: Some(task),
-        };
-        let calls = row.nodes.iter().map(|node| CALL.call(self.node.gateway(), NodeId(*node), &call, wait));
-        let reports = join_all(calls).await;
-        cap_times(row.nodes.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?))).collect())
+    fn all(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<Stager>>> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all().is_empty()
+    }
+
+    pub(in crate::backup) fn close_tables(&self) {
+        self.all().clear();
     }
 
     pub(super) async fn serve_stagers(self: &Arc<Self>) {
@@ -246,7 +258,7 @@ impl BackupService {
     }
 
     async fn answer_stager_call(self: &Arc<Self>, call: Call) -> Report {
-        let stager = Arc::clone(self.links.stagers.all().entry(call.reserved).or_default());
+        let stager = Arc::clone(self.all().entry(call.reserved).or_default());
         let report = self.run_stager_task(&stager, &call).await.unwrap_or_else(|| stager.last_report());
         let is_current = report.descriptor.as_ref().is_some_and(|it| it.archive == call.archive);
         let cut = report.held.clone().filter(|cut| is_current && cut.adopted.lineage == call.lineage);
@@ -276,11 +288,11 @@ impl BackupService {
             slot = timeout(wait_max, Arc::clone(&stager.tables).lock_owned()) => slot.ok()?,
             () = interrupt, if is_urgent => return None,
         };
-        let (service, stager, call) = (Arc::clone(self), Arc::clone(stager), call.clone());
+        let (stagers, stager, call) = (Arc::clone(self), Arc::clone(stager), call.clone());
         let work = async move || {
             // After a panic or a cancellation the tables are opened again, as after a crash.
-            let mut tables = slot.take().unwrap_or_else(|| service.open_tables(&stager, &call));
-            let report = Box::pin(service.run_on_tables(&stager, &mut tables, &call)).await;
+            let mut tables = slot.take().unwrap_or_else(|| stagers.open_tables(&stager, &call));
+            let report = Box::pin(stagers.run_on_tables(&stager, &mut tables, &call)).await;
             *slot = Some(tables);
             report.map(|report| stager.publish(&call, report))
         };
@@ -301,7 +313,7 @@ impl BackupService {
     }
 
     fn inspect_tables(&self, standby: &mut Standby, is_final: bool) -> Report {
-        let opened = standby.open(self.node.gateway().agreed().cluster_version().max(BACKUP_SINCE));
+        let opened = standby.open(self.node.gateway().cluster_version().get());
         Report { is_unchecked: true, ..report(standby, is_final, opened.map_err(Into::into)) }
     }
 
@@ -322,7 +334,8 @@ impl BackupService {
         };
         let follow = async {
             let upstream = self.upstream(tables, call).await?;
-            let outcome = tables.standby.advance(&upstream, is_final, &|| self.now(), &meter).await;
+            let outcome =
+                tables.standby.advance(&upstream, is_final, &|| self.node.time().time_of_day(), &meter).await;
             // The standby's heartbeat reports what stops it, so a lost report costs nothing.
             drop(archive::damage::report(&upstream.archive).await);
             outcome.map_err(OperationError::from)
@@ -342,11 +355,11 @@ impl BackupService {
     }
 
     async fn upstream(&self, tables: &mut Tables, call: &Call) -> Result<Upstream, OperationError> {
-        let (bucket, now) = (self.stores.bucket(&call.url)?, self.now());
+        let (bucket, now) = (self.stores.bucket(&call.url)?, self.node.time().time_of_day());
         let is_known = tables.descriptor.0.archive == call.archive;
         if !is_known || has_passed(tables.descriptor.1, now, DESCRIBE_EVERY) {
             tables.descriptor = match bucket.open(&call.archive).await {
-                Ok((_, descriptor)) => (descriptor, now),
+                Ok((_, descriptor)) => (Box::pin(bucket.with_subscriptions(descriptor)).await?, now),
                 // The segments may still be there, and a final cut must include them.
                 Err(error) if error.is_damage() => {
                     (held_descriptor(&tables.standby, call).ok_or(error)?, now)
@@ -402,7 +415,9 @@ impl BackupService {
     }
 
     fn founding_paths(&self, call: &Call, partitions: u32) -> Vec<PathBuf> {
-        let path = |it| self.node.staged_path(HubId(call.reserved), PartitionId(it), Lineage(call.lineage));
+        let path = |it| {
+            self.node.storage().staged_path(HubId(call.reserved), PartitionId(it), Lineage(call.lineage))
+        };
         (0..partitions).map(path).collect()
     }
 
@@ -437,7 +452,7 @@ impl BackupService {
     /// The reserved hub ids for which this node has files or state.
     pub(super) fn standby_copies(&self) -> BTreeSet<u32> {
         let mut ids: BTreeSet<u32> = self.standby_files().into_iter().map(|(id, _)| id).collect();
-        ids.extend(self.links.stagers.all().keys().copied());
+        ids.extend(self.all().keys().copied());
         ids
     }
 
@@ -446,10 +461,10 @@ impl BackupService {
         let me = self.node.gateway().me().0;
         present.retain(|id| !links.iter().any(|row| row.reserved == *id && row.nodes.contains(&me)));
         for id in present {
-            let stager = self.links.stagers.all().get(&id).cloned().unwrap_or_default();
+            let stager = self.all().get(&id).cloned().unwrap_or_default();
             let Ok(mut tables) = stager.tables.try_lock() else { continue };
             *tables = None;
-            self.links.stagers.all().remove(&id);
+            self.all().remove(&id);
             self.remove_standby_files(id, &[]);
             // This node finished its promotion too late to become a first voter.
             let hub = stager.status().hub.clone();

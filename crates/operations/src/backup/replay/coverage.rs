@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Omission;
+use archive::erasure::Erasures;
 use archive::restarts::Restart;
 use archive::stage::salvage::LogScan;
 use archive::{link, show_time};
 use engine::catalog::HubView;
-use engine::catalog::backup::RestoreJob;
+use engine::catalog::backup::{RestoreJob, Transfer};
 use engine::id::LogId;
 use engine::partition::command::Entry;
 use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED};
@@ -18,19 +19,21 @@ use procedures::OperationError;
 
 use super::ancestry::{Bound, Span};
 use super::log::{HubLog, cut, origin_with};
-use super::span_reader::{Ends, SpanReader};
+use super::span_reader::{SpanReader, SpanSummary};
 use crate::backup::caveats::Caveats;
-use crate::backup::manage;
+use crate::backup::{Scratch, flush};
 
 /// How long a running hub has to upload its pending entries.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
 
 /// An archived command that is not applied yet.
-pub(in crate::backup) struct Logged<'a> {
+pub(in crate::backup) struct ArchivedEntry<'a> {
     pub(in crate::backup) archive: &'a str,
     pub(in crate::backup) partition: u32,
     pub(in crate::backup) id: LogId,
     pub(in crate::backup) entry: Entry,
+    /// Those of the archive's hub.
+    pub(in crate::backup) erasures: &'a Erasures,
 }
 
 /// Receives the commands of each partition in order, on a thread that may block.
@@ -43,7 +46,7 @@ pub(in crate::backup) trait Visitor: Send + 'static {
     /// Must apply the command to `scan`.
     fn visit<'a>(
         &'a mut self,
-        logged: Logged<'a>,
+        logged: ArchivedEntry<'a>,
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>>;
 }
@@ -96,9 +99,11 @@ impl HubLog<'_> {
             let follows_gap = left.is_some_and(|it| !sufficient.contains(&it)) && earlier.is_empty();
             let passes_until = until.is_some_and(|until| until <= coverage.through);
             sufficient.extend(passes_until.then_some(&span.archive));
-            let moved = (is_continued && span.through == Bound::END).then(|| self.service.now());
+            let moved =
+                (is_continued && span.through == Bound::END).then(|| self.stores.node().time().time_of_day());
             let times = |at| self.ancestry.restore_times(&span.archive, at);
             let reader = SpanReader {
+                erasures: Box::pin(Erasures::of(&archive)).await?,
                 archive: archive.clone(),
                 earlier,
                 span: Span { after, ..span.clone() },
@@ -107,12 +112,12 @@ impl HubLog<'_> {
                 start: times(&span.after).min(),
                 end: [until, times(&span.through).max(), moved].into_iter().flatten().min(),
                 expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current) || follows_gap,
-                scratch: self.service.scratch(),
+                scratch: Scratch::new(self.stores.node()),
                 meter: Arc::clone(&self.meter),
             };
             let work = async move || reader.read(&mut visitor).await.map(|ends| (visitor, ends));
-            let (returned, Ends { gaps, mut intact, freezes, restarts }) =
-                self.service.stores.staging(&archive, work).await?;
+            let (returned, SpanSummary { gaps, mut intact, freezes, restarts }) =
+                self.stores.staging(&archive, work).await?;
             visitor = returned;
             for (url, why) in self.moves.unread.iter().filter(|_| !gaps.is_empty()) {
                 let problem = format!(
@@ -152,7 +157,9 @@ impl HubLog<'_> {
     fn is_final(&self, reason: &str) -> bool {
         reason == FROZEN_SUPERSEDED
             || link::frozen_by(reason).is_some()
-            || RestoreJob::frozen_by(reason).is_some_and(|id| self.restores.contains(&id))
+            || RestoreJob::frozen_by(reason)
+                .or(Transfer::frozen_by(reason))
+                .is_some_and(|id| self.restores.contains(&id))
     }
 
     pub(super) fn writer(&self, archive: &str) -> Option<&HubView> {
@@ -162,8 +169,8 @@ impl HubLog<'_> {
     /// Whether a hub of this cluster writes the archive, and has now uploaded everything.
     async fn flush(&self, span: &Span) -> bool {
         let Some(writer) = self.writer(&span.archive).filter(|it| it.deleted.is_none()) else { return false };
-        let Ok((view, hub)) = self.service.node.current_hub(&writer.name).await else { return false };
-        let upload = manage::archive_barrier(&view, &hub, Barrier::default());
+        let Ok((view, hub)) = self.stores.node().hubs().current(&writer.name).await else { return false };
+        let upload = flush::archive_barrier(&view, &hub, Barrier::default());
         matches!(tokio::time::timeout(FLUSH_WAIT, Box::pin(upload)).await, Ok(Ok(_)))
     }
 

@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use archive::history::{Cause, Histories, History, Record, incarnation};
-use archive::stage::Meter;
 use archive::stage::salvage::is_continuation;
-use archive::{Archive, Error, Timeline};
+use archive::{Archive, Error, Meter, Timeline};
 use engine::catalog::backup::{Origin, RestoreStage};
 use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{AdminOp, HubView};
@@ -17,22 +16,23 @@ use futures_util::future::join_all;
 use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
-use super::moves::Moves;
-use super::recoveries::{Uncertain, add_missed_recoveries};
+use super::audit::last_event;
+use super::moves::{Moves, join_moves};
+use super::recoveries::{UncertainEntries, add_missed_recoveries};
 use crate::backup::history::LocalCatalog;
-use crate::backup::{BackupService, LOCATION_WAIT};
+use crate::backup::{LOCATION_WAIT, ObjectStores};
 
 /// How long two stores have to show that their logs connect.
 const CONTINUATION_WAIT: Duration = Duration::from_secs(30);
 
 /// The archives of one hub.
 pub(in crate::backup) struct HubLog<'a> {
-    pub(super) service: &'a BackupService,
+    pub(super) stores: &'a ObjectStores,
     pub(super) meter: Arc<Meter>,
     url: String,
     /// All hubs of the cluster, including soft-deleted ones.
     pub(super) hubs: Vec<HubView>,
-    /// The ids of the restores that have replaced a hub.
+    /// The ids of the restores and resizes that have replaced a hub.
     pub(super) restores: Vec<u32>,
     pub(super) ancestry: Ancestry,
     /// The hub's own archive. A hub without a backup has a name that no archive has.
@@ -49,32 +49,32 @@ pub(in crate::backup) struct HubLog<'a> {
     /// The archives that a recovery has closed.
     pub(super) recovered: Vec<String>,
     /// The archived entries that a recovery may or may not have kept.
-    pub(super) uncertain: Vec<Uncertain>,
+    pub(super) uncertain: Vec<UncertainEntries>,
 }
 
-impl BackupService {
+impl<'a> HubLog<'a> {
     /// Reads a hub's history at `url`, by default its own location. The catalog adds what the records lack.
     ///
     /// A former location may know neither the hub's archive nor its source. Its history with `archive` leads to them.
-    pub(in crate::backup) async fn hub_log(
-        &self,
+    pub(in crate::backup) async fn load(
+        stores: &'a ObjectStores,
         name: &str,
         (url, archive): (Option<&str>, Option<&str>),
         meter: &Arc<Meter>,
-    ) -> Result<HubLog<'_>, OperationError> {
-        let catalog = self.stores.local_catalog().await?;
+    ) -> Result<Self, OperationError> {
+        let catalog = LocalCatalog::read(stores.node()).await?;
         let LocalCatalog { hubs, backups, recoveries, .. } = &catalog;
         let view = hubs.iter().find(|it| it.name == name);
         let (own, origin) =
             (view.map(|it| &it.backup).filter(|it| it.is_enabled()), view.and_then(|it| it.origin.as_ref()));
         let url = match (url, view) {
-            (None, Some(view)) => Box::pin(self.last_location(view, &catalog)).await,
+            (None, Some(view)) => Box::pin(last_location(stores, view, &catalog)).await,
             (url, _) => url.unwrap_or_default().to_owned(),
         };
         let current = own.map_or_else(|| format!("of {name}"), |it| it.archive.clone());
         let (mut records, mut moves, mut is_apart) = (Vec::<Record>::new(), Moves::default(), own.is_none());
         if !url.is_empty() {
-            let histories = Histories::load(&self.stores.bucket(&url)?, name).await?;
+            let histories = Histories::load(&stores.bucket(&url)?, name).await?;
             let is_former =
                 |it: &&History| view.is_some_and(|view| last_own(&it.records, view, &catalog).is_some());
             let history = histories
@@ -88,7 +88,7 @@ impl BackupService {
             let closed = || own_jobs.find_map(|it| histories.of_archive(&it.backup.archive));
             if let Some(history) = history.or_else(|| histories.of_archive(archive?)).or_else(closed) {
                 records = founding_records(&history.records);
-                moves = Box::pin(self.stores.join_moves((&url, &histories), history, &mut records)).await;
+                moves = Box::pin(join_moves(stores, (&url, &histories), history, &mut records)).await;
             }
         }
         let is_unrecorded = records.iter().all(|it| it.archive != current);
@@ -109,11 +109,11 @@ impl BackupService {
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry::new(records));
-        let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, hubs)).await;
+        let connection = Box::pin(connect_source(stores, name, (&ancestry, &moves), &current, hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
         let closing = recoveries.iter().filter(|it| it.has_founded());
-        let mut log = HubLog {
-            service: self,
+        let mut log = Self {
+            stores,
             meter,
             url,
             hubs: hubs.clone(),
@@ -131,48 +131,48 @@ impl BackupService {
         Box::pin(log.refine_recoveries(recoveries)).await?;
         Ok(log)
     }
+}
 
-    /// Where a hub is backed up, or the last location that still shows its backup, or else where it was restored from.
-    async fn last_location(&self, hub: &HubView, catalog: &LocalCatalog) -> String {
-        if hub.backup.is_enabled() {
-            return hub.backup.url.clone();
-        }
-        let read = |url| tokio::time::timeout(LOCATION_WAIT, Box::pin(self.stores.histories(url, &hub.name)));
-        let reads: Vec<_> = hub.former_locations.iter().map(String::as_str).map(read).collect();
-        let has_own = |it: &Histories| it.all.iter().any(|it| last_own(&it.records, hub, catalog).is_some());
-        let last = join_all(reads).await.iter().rposition(|it| matches!(it, Ok(Ok(it)) if has_own(it)));
-        let own = last.map(|at| &hub.former_locations[at]);
-        own.or(hub.origin.as_ref().map(|it| &it.url)).cloned().unwrap_or_default()
+/// Where a hub is backed up, or the last location that still shows its backup, or else where it was restored from.
+async fn last_location(stores: &ObjectStores, hub: &HubView, catalog: &LocalCatalog) -> String {
+    if hub.backup.is_enabled() {
+        return hub.backup.url.clone();
     }
+    let read = |url| tokio::time::timeout(LOCATION_WAIT, Box::pin(stores.histories(url, &hub.name)));
+    let reads: Vec<_> = hub.former_locations.iter().map(String::as_str).map(read).collect();
+    let has_own = |it: &Histories| it.all.iter().any(|it| last_own(&it.records, hub, catalog).is_some());
+    let last = join_all(reads).await.iter().rposition(|it| matches!(it, Ok(Ok(it)) if has_own(it)));
+    let own = last.map(|at| &hub.former_locations[at]);
+    own.or(hub.origin.as_ref().map(|it| &it.url)).cloned().unwrap_or_default()
+}
 
-    /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
-    async fn connect_source(
-        &self,
-        name: &str,
-        (ancestry, moves): (&Ancestry, &Moves),
-        current: &str,
-        hubs: &[HubView],
-    ) -> Result<Option<Record>, String> {
-        let root = ancestry.root(current);
-        let is_elsewhere = ancestry.0.len() > 1 && ancestry.0.iter().all(|it| it.archive != root);
-        let origin = origin_with(hubs, &root);
-        let Some(Origin { url, .. }) = origin.filter(|_| is_elsewhere) else { return Ok(None) };
-        if let Some(why) = moves.unread.get(url) {
-            return Err(format!("{url} cannot be read: {why}"));
-        }
-        let connect = async {
-            let histories = self.stores.histories(url, name).await?;
-            let Some(history) = histories.of_archive(&root) else {
-                // The source had another name, unless the store has lost it.
-                self.stores.bucket(url)?.open(&root).await?;
-                return Ok::<_, OperationError>(None);
-            };
-            Ok(ancestry.connect(&root, &Ancestry::new(founding_records(&history.records))))
+/// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
+async fn connect_source(
+    stores: &ObjectStores,
+    name: &str,
+    (ancestry, moves): (&Ancestry, &Moves),
+    current: &str,
+    hubs: &[HubView],
+) -> Result<Option<Record>, String> {
+    let root = ancestry.root(current);
+    let is_elsewhere = ancestry.0.len() > 1 && ancestry.0.iter().all(|it| it.archive != root);
+    let origin = origin_with(hubs, &root);
+    let Some(Origin { url, .. }) = origin.filter(|_| is_elsewhere) else { return Ok(None) };
+    if let Some(why) = moves.unread.get(url) {
+        return Err(format!("{url} cannot be read: {why}"));
+    }
+    let connect = async {
+        let histories = stores.histories(url, name).await?;
+        let Some(history) = histories.of_archive(&root) else {
+            // The source had another name, unless the store has lost it.
+            stores.bucket(url)?.open(&root).await?;
+            return Ok::<_, OperationError>(None);
         };
-        match tokio::time::timeout(LOCATION_WAIT, Box::pin(connect)).await {
-            Ok(connection) => connection.map_err(|why| format!("{url} cannot be read: {why}")),
-            Err(_) => Err(format!("{url} did not respond within {LOCATION_WAIT:?}")),
-        }
+        Ok(ancestry.connect(&root, &Ancestry::new(founding_records(&history.records))))
+    };
+    match tokio::time::timeout(LOCATION_WAIT, Box::pin(connect)).await {
+        Ok(connection) => connection.map_err(|why| format!("{url} cannot be read: {why}")),
+        Err(_) => Err(format!("{url} did not respond within {LOCATION_WAIT:?}")),
     }
 }
 
@@ -278,7 +278,9 @@ impl HubLog<'_> {
         hub: &str,
     ) -> Result<Option<(&str, Timestamp)>, OperationError> {
         let Some(archive) = &self.disabled else { return Ok(None) };
-        Ok(self.service.last_event(AdminOp::DisableBackup, hub, None).await?.map(|at| (&**archive, at)))
+        Ok(last_event(self.stores.node(), AdminOp::DisableBackup, hub, None)
+            .await?
+            .map(|at| (&**archive, at)))
     }
 
     pub(super) fn location(&self, archive: &str) -> &str {
@@ -291,7 +293,7 @@ impl HubLog<'_> {
         url: &str,
         id: &str,
     ) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
-        match self.service.stores.bucket(url)?.open(id).await {
+        match self.stores.bucket(url)?.open(id).await {
             Err(error) if !error.is_damage() => Err(error.into()),
             opened => Ok(opened.map(|(archive, descriptor)| (archive, descriptor.started.into()))),
         }

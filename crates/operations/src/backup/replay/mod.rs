@@ -4,8 +4,8 @@
 //! log position and time. The hub remembers keys only briefly, so its own archive shows which it has seen before.
 
 mod ancestry;
+mod audit;
 mod coverage;
-mod earlier;
 mod keys;
 mod log;
 mod moves;
@@ -23,29 +23,32 @@ mod values;
 use std::sync::Arc;
 
 use api::{DiscardedBranch, Omission, ReplayOutcome, ReplayReceipt, ReplayRequest};
+use archive::Meter;
 use archive::restarts::Restart;
 use archive::show_time;
-use archive::stage::Meter;
 use engine::catalog::{AdminOp, HubView};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
-use node::Hub;
 use node::catalog::access::audit_event;
+use node::{Hub, Node};
 use procedures::OperationError;
 use runtime::observe::codes;
 
 use self::ancestry::{Bound, Span, reach};
+use self::audit::{audit_detail, retry_warning};
 use self::coverage::Coverage;
-pub(super) use self::coverage::{Logged, Visitor};
-use self::earlier::audit_detail;
+pub(super) use self::coverage::{ArchivedEntry, Visitor};
 use self::keys::IdScheme;
-use self::log::HubLog;
+pub(super) use self::log::HubLog;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
-use self::scan::{Found, Scan, Tally};
+use self::scan::{Scan, SelectedCommand, Tally};
 use self::scope::Scope;
 use self::submit::{Spool, submit_pending};
-use super::{BackupService, Selector, off_runtime, require_cluster_version};
+use super::{Selector, off_runtime};
+use crate::backup::link::{LinkRecords, LinkReporter};
+use crate::backup::sources::RestorePoints;
+use crate::backup::{ObjectStores, Scratch};
 
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
@@ -60,7 +63,17 @@ pub struct Replay {
     pub by: String,
 }
 
-impl BackupService {
+/// Resubmits the client commands of a backup to a running hub.
+#[derive(Debug, Clone)]
+pub struct Replayer {
+    pub(super) node: Arc<Node>,
+    pub(super) stores: Arc<ObjectStores>,
+    pub(super) points: RestorePoints,
+    pub(super) links: LinkRecords,
+    pub(super) reporter: LinkReporter,
+}
+
+impl Replayer {
     /// Lists the selected commands and, unless it is a dry run, resubmits them in their original order.
     pub fn replay(
         &self,
@@ -68,12 +81,12 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<ReplayReceipt, OperationError>> {
         Box::pin(async move {
-            require_cluster_version(&self.node).await?;
             if let Some(id) = request.options.failover.filter(|_| request.selector.from.is_none()) {
-                request.selector.from = self.failover_location(&request.selector.hub, id).await?;
+                request.selector.from = self.links.failover_location(&request.selector.hub, id).await?;
             }
             let Replay { selector, options, by, .. } = &request;
-            let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
+            let (target, hub) =
+                self.node.hubs().current(options.into.as_ref().unwrap_or(&selector.hub)).await?;
             if !options.dry_run {
                 require_thawed(&hub).await?;
             }
@@ -103,8 +116,9 @@ impl BackupService {
                     found.iter_mut().filter(|it| it.is_pending()).for_each(|it| it.refuse(&why));
                 }
             } else {
-                receipt.warnings.extend(Box::pin(self.retry_warning(&target.name, &found)).await?);
+                receipt.warnings.extend(Box::pin(retry_warning(&self.node, &target.name, &found)).await?);
             }
+            Box::pin(targets::refuse_erased(&hub, &mut found)).await?;
             for command in found.iter_mut().filter(|it| it.is_pending() && !it.is_forced) {
                 command.refuse_unverified();
                 stops.refuse_revival(command);
@@ -112,10 +126,7 @@ impl BackupService {
             if !options.allow_newer_targets {
                 Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
             }
-            let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
-            if repeats > 0 {
-                receipt.warnings.push(format!("{repeats} of these commands were applied by an earlier replay or retry, and were not sent again"));
-            }
+            receipt.warnings.extend(repeat_warning(&found));
             if let Some(id) = options.failover {
                 Box::pin(self.add_unlogged(&request, id, &mut receipt)).await?;
             } else {
@@ -149,7 +160,7 @@ impl BackupService {
         if request.options.into.is_none() && request.selector.from.is_none() {
             return Ok(None);
         }
-        let mut own = Box::pin(self.hub_log(&target.name, (None, None), &source.meter)).await?;
+        let mut own = Box::pin(HubLog::load(&self.stores, &target.name, (None, None), &source.meter)).await?;
         own.ancestry.0.extend(source.ancestry.0.iter().cloned());
         own.ancestry.1.extend(source.ancestry.1.iter().cloned());
         own.uncertain.extend(source.uncertain.iter().cloned());
@@ -164,25 +175,26 @@ impl BackupService {
     ) -> Result<(HubLog<'_>, Vec<Span>), OperationError> {
         let Selector { hub, from, archive, at } = &request.selector;
         if let Some(since) = *at {
-            let point = match self.restore_point(&request.selector).await {
+            let point = match self.points.restore_point(&request.selector).await {
                 Err(error)
                     if error.code() == &codes::NO_RESTORE_POINT
                         && archive.is_none()
-                        && since <= self.now() =>
+                        && since <= self.node.time().time_of_day() =>
                 {
-                    let log = Box::pin(self.hub_log(hub, (None, None), meter)).await;
+                    let log = Box::pin(HubLog::load(&self.stores, hub, (None, None), meter)).await;
                     let Ok(log) = log else { return Err(error) };
                     let span = Box::pin(log.span_across_move(since, from.as_deref())).await?;
                     return Ok((log, vec![span.ok_or(error)?]));
                 }
                 point => point?,
             };
-            let log = self.hub_log(hub, (Some(&point.url), Some(&point.archive.id)), meter).await?;
+            let log =
+                HubLog::load(&self.stores, hub, (Some(&point.url), Some(&point.archive.id)), meter).await?;
             return Ok((log, vec![Span::rest(&point.archive.id, Bound::at(&point.cut.points))]));
         }
-        let log = self.hub_log(hub, (from.as_deref(), None), meter).await?;
+        let log = HubLog::load(&self.stores, hub, (from.as_deref(), None), meter).await?;
         let window = if let Some(id) = request.options.failover {
-            let (archive, cut) = self.failover_cut(hub, id).await?;
+            let (archive, cut) = self.links.failover_cut(hub, id).await?;
             log.with_successors(vec![Span::rest(&archive.id, Bound::at(&cut))])
         } else if let Some(archive) = archive {
             let kept = log.ancestry.leading_to(&log.current);
@@ -235,7 +247,7 @@ impl BackupService {
                 request.clone(),
                 &window[0].archive,
                 kept.to_vec(),
-                Spool::new(self.scratch()),
+                Spool::new(Scratch::new(&self.node)),
                 scheme,
             )?;
             let (mut spans, mut skipped) = (Vec::new(), Vec::new());
@@ -269,7 +281,7 @@ impl BackupService {
         mut restarted: Vec<(String, Restart)>,
         receipt: &mut ReplayReceipt,
     ) -> Result<(), OperationError> {
-        for transfer in self.transfers(&request.selector.hub).await? {
+        for transfer in self.links.transfers(&request.selector.hub).await? {
             let cut = transfer.cut.complete_through();
             let passes_cut = request.until.is_none_or(|until| until > cut);
             // A failover's receipt accounts for the restarts after its cut.
@@ -304,7 +316,7 @@ impl BackupService {
         receipt: &mut ReplayReceipt,
     ) -> Result<(), OperationError> {
         let (hub, options) = (&request.selector.hub, &request.options);
-        let mut failover = self.link_receipt(hub, id).await?;
+        let mut failover = self.reporter.link_receipt(hub, id).await?;
         failover.lost_requests.retain(|it| {
             it.position.starts_with("queued:")
                 && options.positions.is_empty()
@@ -319,7 +331,7 @@ impl BackupService {
 
 impl Replay {
     /// A warning for each `--instance` that selects nothing, which may be a typing error.
-    fn unmatched(&self, found: &[Found]) -> Vec<String> {
+    fn unmatched(&self, found: &[SelectedCommand]) -> Vec<String> {
         let is_found =
             |id: &str| found.iter().any(|it| instance_or_entity(&it.listed.id) == instance_or_entity(id));
         let unmatched = self.options.instances.iter().filter(|it| !is_found(it));
@@ -347,7 +359,7 @@ pub(super) async fn require_thawed(hub: &Hub) -> Result<(), OperationError> {
     if reasons.peek().is_none() {
         return Ok(());
     }
-    let next = match reasons.find_map(|it| engine::catalog::recovery::RecoveryJob::frozen_by(it)) {
+    let next = match reasons.find_map(|it| engine::recovery::frozen_by(it)) {
         Some(id) => format!("`outlast recovery show {id}` gives the next step"),
         None => format!("run `outlast hub thaw {name}` first"),
     };
@@ -403,4 +415,10 @@ async fn left_out(
         }));
     }
     Ok(branches)
+}
+
+fn repeat_warning(found: &[SelectedCommand]) -> Option<String> {
+    let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
+    let text = "of these commands were applied by an earlier replay or retry, and were not sent again";
+    (repeats > 0).then(|| format!("{repeats} {text}"))
 }

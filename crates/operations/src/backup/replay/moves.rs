@@ -90,48 +90,46 @@ impl Moves {
     }
 }
 
-impl ObjectStores {
-    /// Adds to the founding `records` of a history at `url` those of its hubs' other locations, which may be gone.
-    pub(super) async fn join_moves(
-        &self,
-        (start, histories): (&str, &Histories),
-        history: &History,
-        records: &mut Vec<Record>,
-    ) -> Moves {
-        let (mut moves, mut named, mut visited) = (Moves::default(), vec![start.to_owned()], 1);
-        moves.follow(history, &mut named);
-        // A history may be related only through one that is read later. A hub that returns to a store starts another.
-        let others = histories.all.iter().filter(|it| it.id != history.id);
-        let mut unjoined =
-            Vec::from_iter(others.map(|it| (founding_records(&it.records), it.clone(), start.to_owned())));
-        loop {
-            while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.0, records)) {
-                let (founding, other, url) = unjoined.remove(at);
-                moves.follow(&other, &mut named);
-                moves.merge(records, founding, (url != start).then_some(&url));
-            }
-            let urls = named[std::mem::replace(&mut visited, named.len())..].to_vec();
-            if urls.is_empty() {
-                moves.connect(records);
-                return moves;
-            }
-            let read = |url| tokio::time::timeout(LOCATION_WAIT, Box::pin(self.histories(url, &history.hub)));
-            let reads: Vec<_> = urls.iter().map(String::as_str).map(read).collect();
-            for (read, url) in join_all(reads).await.into_iter().zip(&urls) {
-                let read = read.map_err(|_| format!("no response within {LOCATION_WAIT:?}"));
-                match read.and_then(|it| it.map_err(|why| why.to_string())) {
-                    Ok(histories) => unjoined.extend(
-                        histories.all.into_iter().map(|it| (founding_records(&it.records), it, url.clone())),
-                    ),
-                    Err(why) => drop(moves.unread.insert(url.clone(), why)),
-                }
-            }
-        }
-    }
-}
-
 fn shares_a_hub(some: &[Record], others: &[Record]) -> bool {
     some.iter().any(|it| {
         !it.incarnation.is_empty() && others.iter().any(|other| other.incarnation == it.incarnation)
     })
+}
+
+/// Adds to the founding `records` of a history at `url` those of its hubs' other locations, which may be gone.
+pub(super) async fn join_moves(
+    stores: &ObjectStores,
+    (start, histories): (&str, &Histories),
+    history: &History,
+    records: &mut Vec<Record>,
+) -> Moves {
+    let (mut moves, mut named, mut visited) = (Moves::default(), vec![start.to_owned()], 1);
+    moves.follow(history, &mut named);
+    // A history may be related only through one that is read later. A hub that returns to a store starts another.
+    let others = histories.all.iter().filter(|it| it.id != history.id);
+    let mut unjoined =
+        Vec::from_iter(others.map(|it| (founding_records(&it.records), it.clone(), start.to_owned())));
+    loop {
+        while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.0, records)) {
+            let (founding, other, url) = unjoined.remove(at);
+            moves.follow(&other, &mut named);
+            moves.merge(records, founding, (url != start).then_some(&url));
+        }
+        let urls = named[std::mem::replace(&mut visited, named.len())..].to_vec();
+        if urls.is_empty() {
+            moves.connect(records);
+            return moves;
+        }
+        let read = |url| tokio::time::timeout(LOCATION_WAIT, Box::pin(stores.histories(url, &history.hub)));
+        let reads: Vec<_> = urls.iter().map(String::as_str).map(read).collect();
+        for (read, url) in join_all(reads).await.into_iter().zip(&urls) {
+            let read = read.map_err(|_| format!("no response within {LOCATION_WAIT:?}"));
+            match read.and_then(|it| it.map_err(|why| why.to_string())) {
+                Ok(histories) => unjoined.extend(
+                    histories.all.into_iter().map(|it| (founding_records(&it.records), it, url.clone())),
+                ),
+                Err(why) => drop(moves.unread.insert(url.clone(), why)),
+            }
+        }
+    }
 }

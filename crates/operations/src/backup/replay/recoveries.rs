@@ -17,7 +17,7 @@ const CONCURRENT_SEARCHES: usize = 16;
 
 /// Entries of one partition in an archive.
 #[derive(Clone)]
-pub(super) struct Uncertain {
+pub(super) struct UncertainEntries {
     pub(super) archive: String,
     /// The archive that the recovery has started.
     pub(super) child: String,
@@ -94,7 +94,7 @@ impl HubLog<'_> {
                             partition,
                             through,
                         });
-                        self.uncertain.push(Uncertain { archive, child, partition, indexes });
+                        self.uncertain.push(UncertainEntries { archive, child, partition, indexes });
                     }
                 }
             }
@@ -107,7 +107,7 @@ impl HubLog<'_> {
                     let (certain, possible) = Box::pin(kept).await?;
                     recovered.insert(partition, certain);
                     let (archive, child, indexes) = (parent.clone(), child.clone(), certain + 1..=possible);
-                    self.uncertain.push(Uncertain { archive, child, partition, indexes });
+                    self.uncertain.push(UncertainEntries { archive, child, partition, indexes });
                 }
             }
             self.ancestry.0[at].recovered = recovered;
@@ -139,8 +139,9 @@ impl HubLog<'_> {
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::backup::{BackupConfig, CutPoint};
+    use engine::catalog::backup::CutPoint;
     use engine::catalog::recovery::{PartitionRecovery, Selection};
+    use engine::partition::maintenance::BackupConfig;
 
     use super::super::ancestry::Ancestry;
     use super::*;

@@ -11,26 +11,27 @@ use engine::limits::REQUEST_WINDOW_SECONDS;
 use engine::time::Timestamp;
 use procedures::OperationError;
 
+use super::Replayer;
 use super::ancestry::{Span, preceding};
+use super::audit::last_event;
 use super::coverage::Coverage;
 use super::keys::{IdFormat, IdScheme};
 use super::log::HubLog;
-use super::recoveries::Uncertain;
-use super::scan::{Found, Tally};
+use super::recoveries::UncertainEntries;
+use super::scan::{SelectedCommand, Tally};
 use super::scope::Scope;
-use crate::backup::BackupService;
 
 const KEY_LIFETIME: Duration = Duration::from_secs(REQUEST_WINDOW_SECONDS);
 
 /// What the search for repeats has read.
 #[derive(Default)]
-struct Searched {
+struct SearchCoverage {
     intact: Vec<(Span, u32)>,
     /// A part that the store lacks.
     gap: Option<String>,
 }
 
-impl Searched {
+impl SearchCoverage {
     fn add(&mut self, mut coverage: Coverage) {
         self.gap = coverage.unknown.pop().map(|it| it.problem).or(self.gap.take());
         self.intact.extend(coverage.intact);
@@ -42,14 +43,14 @@ impl Searched {
     }
 }
 
-impl BackupService {
+impl Replayer {
     /// A hub may have forgotten the idempotency keys that it saw before this time.
     pub(super) fn keys_remembered_since(&self) -> Timestamp {
-        self.now().minus(KEY_LIFETIME)
+        self.node.time().time_of_day().minus(KEY_LIFETIME)
     }
 
     pub(super) fn id_scheme(&self, options: &ReplayRequest) -> IdScheme {
-        let format = IdFormat::of_cluster_version(self.node.gateway().agreed().cluster_version());
+        let format = IdFormat::of_cluster_version(self.node.gateway().cluster_version().get());
         IdScheme { format, replaces_keys: options.again }
     }
 
@@ -58,7 +59,7 @@ impl BackupService {
         &self,
         own: &HubLog<'_>,
         target: &HubView,
-        found: &mut [Found],
+        found: &mut [SelectedCommand],
         options: &ReplayRequest,
     ) -> Result<(), OperationError> {
         let kept = own.ancestry.leading_to(&own.current);
@@ -70,7 +71,7 @@ impl BackupService {
             });
         }
         let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
-        let mut searched = Searched::default();
+        let mut searched = SearchCoverage::default();
         let began = Box::pin(self.search_backup(own, since, (found, &mut searched), options)).await;
         for command in pending(found) {
             let holders = own.ancestry.kept_holders(&kept, &command.archive, command.entry);
@@ -93,7 +94,7 @@ impl BackupService {
             (Ok(None), None) => return Ok(()),
         };
         let (replayed, remembered) = (
-            self.last_event(AdminOp::ReplayBackup, &target.name, inherited).await?,
+            last_event(&self.node, AdminOp::ReplayBackup, &target.name, inherited).await?,
             self.keys_remembered_since(),
         );
         for command in pending(found).into_iter().filter(|it| shown_from.is_none_or(|from| it.at < from)) {
@@ -111,7 +112,7 @@ impl BackupService {
         &self,
         own: &HubLog<'_>,
         since: Timestamp,
-        (found, searched): (&mut [Found], &mut Searched),
+        (found, searched): (&mut [SelectedCommand], &mut SearchCoverage),
         options: &ReplayRequest,
     ) -> Result<Option<Timestamp>, OperationError> {
         let (recent, began) = own.kept_since(since).await?;
@@ -136,7 +137,7 @@ impl BackupService {
         &self,
         own: &HubLog<'_>,
         spans: &[Span],
-        commands: Vec<&mut Found>,
+        commands: Vec<&mut SelectedCommand>,
         options: &ReplayRequest,
     ) -> Result<Coverage, OperationError> {
         let keys = commands.iter().flat_map(|it| it.keys.all()).map(|key| (key, None)).collect();
@@ -166,9 +167,9 @@ impl BackupService {
 }
 
 /// A later copy of a request is not sent, so the hub lacks it too if the first one has failed.
-pub(super) fn share_failures(found: &mut [Found]) {
+pub(super) fn share_failures(found: &mut [SelectedCommand]) {
     let mut failed = BTreeMap::new();
-    for Found { keys, listed, .. } in found {
+    for SelectedCommand { keys, listed, .. } in found {
         if let Some(why) = &listed.error {
             let error = format!("it repeats position {}: {why}", listed.position);
             failed.extend(keys.all().map(|key| (key, (listed.outcome, Some(error.clone())))));
@@ -180,12 +181,12 @@ pub(super) fn share_failures(found: &mut [Found]) {
     }
 }
 
-fn pending(found: &mut [Found]) -> Vec<&mut Found> {
+fn pending(found: &mut [SelectedCommand]) -> Vec<&mut SelectedCommand> {
     found.iter_mut().filter(|it| it.is_pending()).collect()
 }
 
 /// Refuses the commands that a recovery on the way to the receiving hub, which descends from `kept`, may have kept.
-fn refuse_uncertain(uncertain: &[Uncertain], kept: &[Span], found: &mut [Found]) {
+fn refuse_uncertain(uncertain: &[UncertainEntries], kept: &[Span], found: &mut [SelectedCommand]) {
     let inherited =
         Vec::from_iter(uncertain.iter().filter(|it| kept.iter().any(|span| span.archive == it.child)));
     for command in pending(found) {
@@ -204,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_copy_of_a_refused_request_is_not_listed_as_present() {
-        let mut found = [1, 2, 3].map(|index| Found::start_at("a", (0, index)));
+        let mut found = [1, 2, 3].map(|index| SelectedCommand::start_at("a", (0, index)));
         found[0].refuse("it may be a duplicate");
         (found[1].listed.outcome, found[2].listed.outcome) = (ReplayOutcome::Present, ReplayOutcome::Present);
         found[2].keys.sent = [1; 32];
@@ -215,10 +216,11 @@ mod tests {
 
     #[test]
     fn only_a_descendant_of_a_recovery_refuses_its_uncertain_tail() {
-        let tail = [Uncertain { archive: "a".into(), child: "b".into(), partition: 1, indexes: 5..=6 }];
+        let tail =
+            [UncertainEntries { archive: "a".into(), child: "b".into(), partition: 1, indexes: 5..=6 }];
         for (last, expected) in [("b", [false, true, true, true]), ("restored-earlier", [true; 4])] {
             let mut found = [("a", (1, 6)), ("a", (1, 7)), ("a", (0, 6)), ("b", (1, 6))]
-                .map(|it| Found::start_at(it.0, it.1));
+                .map(|it| SelectedCommand::start_at(it.0, it.1));
             refuse_uncertain(&tail, &["a", last].map(|it| Span::rest(it, Bound::START)), &mut found);
             assert_eq!(found.map(|it| it.is_pending()), expected);
         }

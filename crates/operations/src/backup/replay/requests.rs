@@ -2,9 +2,8 @@
 
 use api::ReplayKind;
 use archive::link::LostRequest;
-use archive::stage::Meter;
 use archive::stage::salvage::{LogScan, Outcome};
-use archive::{Archive, Error, show_time};
+use archive::{Archive, Error, Meter, show_time};
 use engine::catalog::backup::CutPoint;
 use engine::event::EventKind;
 use engine::id::{EntityId, InstanceId};
@@ -75,6 +74,7 @@ pub(in crate::backup) fn client_request(
             };
             ("schedule", it.name.as_str(), change)
         }
+        Command::CancelActivity(it) => ("cancel-activity", it.activity.as_ref()?.instance.as_str(), ""),
         Command::ReleaseLock(it) => ("unlock", it.entity.as_str(), ""),
         Command::StopEntity(it) => ("stop-entity", it.entity.as_str(), ""),
         Command::ResumeEntity(it) => ("resume-entity", it.entity.as_str(), ""),

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use engine::id::InstanceId;
 use engine::partition::command::{Command, DeleteEntity, Purge};
 use engine::partition::view;
-use engine::payload::{self, Reference};
+use engine::payload::{Reference, packed};
 use engine::time::Timestamp;
 use futures_util::future::{LocalBoxFuture, ready};
 use procedures::OperationError;
@@ -26,12 +26,16 @@ use super::requests::{client_request, describe, instance_or_entity};
 use super::scope::Scope;
 use super::stops::{Stop, Stops};
 use super::submit::Spool;
-use super::targets::Starts;
+use super::targets::StartTimes;
 use super::values::LoggedValues;
-use super::{Logged, Replay, Visitor};
+use super::{ArchivedEntry, Replay, Visitor};
+use crate::backup::purge_survey::parent_of;
+
+/// The offset and length of a command in the spool.
+type Spooled = (u64, usize);
 
 /// A selected command.
-pub(super) struct Found {
+pub(super) struct SelectedCommand {
     pub(super) archive: String,
     /// Its partition and index there.
     pub(super) entry: (u32, u64),
@@ -43,11 +47,13 @@ pub(super) struct Found {
     /// Whether the operator overrides its refusals, with `again` and its position. A range of positions only filters.
     pub(super) is_forced: bool,
     /// Where the spool has it, with its large values in place.
-    pub(super) spooled: (u64, usize),
+    pub(super) spooled: Spooled,
+    /// Its instance's parent, if an erasure has followed. That may have reached the instance without naming it.
+    pub(super) parent: Option<InstanceId>,
     pub(super) listed: ReplayedCommand,
 }
 
-impl Found {
+impl SelectedCommand {
     pub(super) fn is_pending(&self) -> bool {
         self.listed.outcome == ReplayOutcome::Pending
     }
@@ -74,6 +80,7 @@ impl Found {
             original,
             is_forced: false,
             spooled: (0, 0),
+            parent: None,
             listed,
         }
     }
@@ -107,10 +114,10 @@ pub(super) struct Scan {
     kept: Vec<Span>,
     ids: IdAssigner,
     pub(super) stops: Stops,
-    pub(super) starts: Starts,
+    pub(super) starts: StartTimes,
     values: LoggedValues,
     pub(super) spool: Spool,
-    pub(super) found: Vec<Found>,
+    pub(super) found: Vec<SelectedCommand>,
     pub(super) receipt: ReplayReceipt,
 }
 
@@ -118,6 +125,18 @@ fn parse_positions(text: &str) -> Option<(String, u64, u64)> {
     let (log, indexes) = text.rsplit_once('.')?;
     let (first, last) = indexes.split_once('-').unwrap_or((indexes, indexes));
     Some((log.to_owned(), first.parse().ok()?, last.parse().ok()?))
+}
+
+/// A command's first outcome, its error and its place in the spool. It is not spooled if the hub has it.
+fn outcome_of(
+    spooled: Option<Result<Spooled, Error>>,
+) -> Result<(ReplayOutcome, Option<String>, Spooled), Error> {
+    match spooled {
+        None => Ok((ReplayOutcome::Present, None, (0, 0))),
+        Some(Ok(spooled)) => Ok((ReplayOutcome::Pending, None, spooled)),
+        Some(Err(why)) if why.is_damage() => Ok((ReplayOutcome::Refused, Some(why.to_string()), (0, 0))),
+        Some(Err(why)) => Err(why),
+    }
 }
 
 impl Scan {
@@ -141,7 +160,7 @@ impl Scan {
             positions,
             kept,
             stops: Stops::default(),
-            starts: Starts::default(),
+            starts: StartTimes::default(),
             values: LoggedValues::default(),
             spool,
             found: Vec::new(),
@@ -157,7 +176,7 @@ impl Scan {
             && (self.positions.is_empty() || earlier.any(|it| index <= it.2))
     }
 
-    fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
+    fn add(&mut self, logged: ArchivedEntry<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
         let (archive, partition, index) = (logged.archive, logged.partition, logged.id.index);
         if self.request.options.kinds.iter().any(|it| it.controls_instance()) {
             self.starts.note(&logged, scan)?;
@@ -183,7 +202,7 @@ impl Scan {
         if let Some((kind, id)) = described.as_ref().filter(|it| it.0.controls_instance()) {
             self.stops.note(id, Stop { kind: *kind, order: (at, index), position: position.clone() });
         }
-        if !self.is_wanted((&log, index), at, &request.id) {
+        if !self.is_wanted((&log, index), at, &request.id) || logged.erasures.covers(&request.id, at) {
             return Ok(());
         }
         let is_kept = self.kept.iter().any(|it| it.archive == archive && index <= it.through.of(partition));
@@ -195,20 +214,21 @@ impl Scan {
             self.receipt.unsupported.extend((!is_present).then_some(request));
             return Ok(());
         };
+        let table = scan.table.as_mut().filter(|_| logged.erasures.any_after(at));
+        let parent = table.map(|it| parent_of(it, &id)).transpose()?.flatten();
+        if parent.as_ref().is_some_and(|it| logged.erasures.covers(it.as_str(), at)) {
+            return Ok(());
+        }
         // The other kinds stop, repeat or delete work, and are often the very mistake that a restore undid.
         let is_default = options.kinds.is_empty() && !kind.controls_instance();
         if !is_default && !options.kinds.contains(&kind) {
             self.receipt.other_kinds += 1;
             return Ok(());
         }
-        let (outcome, error, spooled) = match (!is_present).then(|| self.keep(command, scan.table.as_mut())) {
-            None => (ReplayOutcome::Present, None, (0, 0)),
-            Some(Ok(spooled)) => (ReplayOutcome::Pending, None, spooled),
-            Some(Err(why)) if why.is_damage() => (ReplayOutcome::Refused, Some(why.to_string()), (0, 0)),
-            Some(Err(why)) => return Err(why.into()),
-        };
+        let (outcome, error, spooled) =
+            outcome_of((!is_present).then(|| self.keep(command, scan.table.as_mut())))?;
         let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
-        self.found.push(Found {
+        self.found.push(SelectedCommand {
             archive: archive.to_owned(),
             entry: (partition, index),
             at,
@@ -217,6 +237,7 @@ impl Scan {
             original,
             is_forced,
             spooled,
+            parent,
             listed,
         });
         Ok(())
@@ -230,14 +251,10 @@ impl Scan {
         })
     }
 
-    fn keep(
-        &mut self,
-        mut command: Command,
-        mut table: Option<&mut StagedTable>,
-    ) -> Result<(u64, usize), Error> {
+    fn keep(&mut self, mut command: Command, mut table: Option<&mut StagedTable>) -> Result<Spooled, Error> {
         let mut read = Ok(());
-        payload::visit_texts(&mut command, &mut |text| {
-            let Some(reference) = Reference::parse(text) else { return };
+        command.visit_texts(&mut |text| {
+            let Some(reference) = Reference::parse(text) else { return packed::unpack(text) };
             match self.value(reference, table.as_deref_mut()) {
                 Ok(parts) => *text = String::from_utf8_lossy(&parts.concat()).into_owned(),
                 Err(error) => read = Err(error),
@@ -260,7 +277,7 @@ impl Visitor for Scan {
 
     fn visit<'a>(
         &'a mut self,
-        logged: Logged<'a>,
+        logged: ArchivedEntry<'a>,
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
         Box::pin(ready(self.add(logged, scan)))
@@ -298,7 +315,7 @@ impl Visitor for Tally {
 
     fn visit<'a>(
         &'a mut self,
-        logged: Logged<'a>,
+        logged: ArchivedEntry<'a>,
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {

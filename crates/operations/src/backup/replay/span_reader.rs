@@ -3,20 +3,22 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use archive::Archive;
+use archive::erasure::Erasures;
 use archive::restarts::Restart;
-use archive::stage::Meter;
 use archive::stage::salvage::{LOG_END, LogScan};
+use archive::{Archive, Meter};
 use engine::id::LogId;
 use engine::partition::command::{Command, Entry};
-use engine::partition::maintenance::{FROZEN_RESTORED, FROZEN_SUPERSEDED, Maintain, Operation, maintenance};
+use engine::partition::maintenance::{
+    FROZEN_INCOMING, FROZEN_RESTORED, FROZEN_SUPERSEDED, Maintain, Operation, maintenance,
+};
 use engine::partition::view;
 use engine::time::Timestamp;
 use futures_util::future::try_join_all;
 use procedures::OperationError;
 
 use super::ancestry::Span;
-use super::{Logged, Visitor};
+use super::{ArchivedEntry, Visitor};
 
 /// The partitions whose objects are listed at once. Only two of them download, and one is staged.
 const OPEN_SCANS_MAX: usize = 8;
@@ -24,6 +26,7 @@ const OPEN_SCANS_MAX: usize = 8;
 /// One span of an archive, and what its history says about it.
 pub(super) struct SpanReader {
     pub(super) archive: Archive,
+    pub(super) erasures: Erasures,
     /// The archives that it continues, newest first.
     pub(super) earlier: Vec<Archive>,
     pub(super) span: Span,
@@ -41,7 +44,7 @@ pub(super) struct SpanReader {
 
 /// What a reader has found besides commands.
 #[derive(Default)]
-pub(super) struct Ends {
+pub(super) struct SpanSummary {
     pub(super) gaps: Vec<String>,
     /// The partitions of which it has read every wanted entry.
     pub(super) intact: Vec<u32>,
@@ -52,10 +55,11 @@ pub(super) struct Ends {
 }
 
 fn is_first_thaw(entry: &Entry) -> bool {
-    matches!(
-        &entry.command,
-        Some(Command::Maintain(Maintain { operation: Some(Operation::Thaw(it)), .. })) if it == FROZEN_RESTORED
-    )
+    let Some(Command::Maintain(Maintain { operation: Some(operation), .. })) = &entry.command else {
+        return false;
+    };
+    matches!(operation, Operation::Thaw(it) if it == FROZEN_RESTORED)
+        || matches!(operation, Operation::Retire(it) if it.reason == FROZEN_INCOMING)
 }
 
 fn is_superseding(entry: &Entry) -> bool {
@@ -83,8 +87,8 @@ impl SpanReader {
         self.restarts.iter().find(|it| after < it.to && it.from < before).copied()
     }
 
-    pub(super) async fn read(&self, visitor: &mut dyn Visitor) -> Result<Ends, OperationError> {
-        let (Self { archive, span, scratch, .. }, mut ends) = (self, Ends::default());
+    pub(super) async fn read(&self, visitor: &mut dyn Visitor) -> Result<SpanSummary, OperationError> {
+        let (Self { archive, span, scratch, .. }, mut ends) = (self, SpanSummary::default());
         // Two restore points without an entry between them.
         if let Some((start, end)) = self.start.zip(self.end).filter(|_| span.after == span.through) {
             ends.restarts.extend(self.recorded_restart(start, end));
@@ -114,7 +118,7 @@ impl SpanReader {
         mut scan: LogScan<'_>,
         (partition, range): (u32, (u64, u64)),
         visitor: &mut dyn Visitor,
-        ends: &mut Ends,
+        ends: &mut SpanSummary,
     ) -> Result<(), OperationError> {
         let archive = &self.archive;
         scan.start(&self.earlier).await?;
@@ -137,7 +141,9 @@ impl SpanReader {
                 is_at_end = false;
                 break;
             }
-            visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
+            let logged =
+                ArchivedEntry { archive: &archive.id, partition, id, entry, erasures: &self.erasures };
+            visitor.visit(logged, &mut scan).await?;
         }
         let end = superseded_at.unwrap_or_else(|| self.end.map_or(last, |end| end.max(last)));
         ends.restarts.extend(self.recorded_restart(first, end));

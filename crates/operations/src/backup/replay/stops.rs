@@ -8,7 +8,7 @@ use api::ReplayKind;
 use engine::id::InstanceId;
 use engine::time::Timestamp;
 
-use super::scan::Found;
+use super::scan::SelectedCommand;
 
 /// A client's command, which may stop an instance or entity.
 pub(super) struct Stop {
@@ -45,7 +45,7 @@ impl Stops {
     }
 
     /// Refuses a command that makes its instance or entity run, if a stop follows it.
-    pub(super) fn refuse_revival(&self, command: &mut Found) {
+    pub(super) fn refuse_revival(&self, command: &mut SelectedCommand) {
         if matches!(command.listed.kind, ReplayKind::Terminate | ReplayKind::Purge | ReplayKind::Suspend) {
             return;
         }

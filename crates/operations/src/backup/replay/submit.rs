@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ReplayOutcome;
-use archive::Error;
-use archive::stage::Meter;
 use archive::stage::salvage::took_effect;
+use archive::{Error, Meter};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Entry};
 use engine::partition::effect::{Refusal, Reply};
@@ -16,7 +15,7 @@ use platform::{File, Mode};
 use procedures::OperationError;
 use prost::Message as _;
 
-use super::scan::Found;
+use super::scan::SelectedCommand;
 use super::targets::TakenIds;
 use crate::backup::Scratch;
 
@@ -68,7 +67,12 @@ impl Spool {
 }
 
 /// Stops at the first unconfirmed command, so that no later one overtakes it.
-pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mut Spool, meter: &Meter) {
+pub(super) async fn submit_pending(
+    hub: &Hub,
+    commands: &mut [SelectedCommand],
+    spool: &mut Spool,
+    meter: &Meter,
+) {
     meter.expect(commands.iter().filter(|it| it.is_pending()).map(|it| it.spooled.1 as u64).sum());
     let (mut wait, mut taken) = (TERMINATION_WAIT, TakenIds::default());
     for found in commands.iter_mut().filter(|it| it.is_pending()) {
@@ -107,26 +111,33 @@ async fn is_unfinished(hub: &Hub, id: &InstanceId, wait: &mut Duration) -> Resul
 
 async fn submit(
     hub: &Hub,
-    found: &Found,
+    found: &SelectedCommand,
     spool: &mut Spool,
     wait: &mut Duration,
 ) -> Result<Reply, OperationError> {
     let mut command = spool.get(found.spooled)?;
     let needs_end = matches!(command, Command::Purge(_) | Command::Restart(_));
-    let may_replace = matches!(&command, Command::StartOrchestration(it) if it.reuse.is_some());
+    let may_replace = start_in(&mut command).is_some_and(|it| it.reuse.is_some());
     let is_early = (needs_end || may_replace) && is_unfinished(hub, &found.id, wait).await?;
     // The hub would remember its answer, and give it to the next replay too.
     if is_early && needs_end {
         return Ok(Reply::Refused(Refusal::NotEnded));
     }
     // The original could replace only an older instance. A newer one is typically the client's own retry.
-    if let Command::StartOrchestration(start) = &mut command
+    if let Some(start) = start_in(&mut command)
         && start.reuse.is_some()
         && hub.instance(&found.id, false).await?.is_none_or(|existing| existing.created >= found.at)
     {
         start.reuse = None;
     }
     Ok(hub.submit_now(&found.id, command).await?)
+}
+
+fn start_in(command: &mut Command) -> Option<&mut engine::partition::command::StartOrchestration> {
+    if let Command::RaiseEvent(event) = command {
+        return event.or_start.as_deref_mut();
+    }
+    if let Command::StartOrchestration(start) = command { Some(start) } else { None }
 }
 
 fn explain(refusal: Refusal) -> String {

@@ -11,9 +11,9 @@ use engine::time::Timestamp;
 use node::Hub;
 use procedures::OperationError;
 
-use super::Logged;
+use super::ArchivedEntry;
 use super::requests::describe;
-use super::scan::Found;
+use super::scan::SelectedCommand;
 
 /// Bounds the search for a root instance.
 const ANCESTORS_MAX: usize = 64;
@@ -24,11 +24,15 @@ fn first_execution(instance: &InstanceView) -> &str {
 
 /// When instances were originally started, by their first execution id. A replayed start keeps that id.
 #[derive(Default)]
-pub(super) struct Starts(BTreeMap<String, Timestamp>);
+pub(super) struct StartTimes(BTreeMap<String, Timestamp>);
 
-impl Starts {
+impl StartTimes {
     /// Notes what an archived command that is not applied yet starts, or meets.
-    pub(super) fn note(&mut self, logged: &Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), archive::Error> {
+    pub(super) fn note(
+        &mut self,
+        logged: &ArchivedEntry<'_>,
+        scan: &mut LogScan<'_>,
+    ) -> Result<(), archive::Error> {
         let Some(command) = &logged.entry.command else { return Ok(()) };
         if let Command::StartOrchestration(StartOrchestration { execution, .. })
         | Command::Restart(Restart { execution, .. }) = command
@@ -64,7 +68,7 @@ impl Starts {
     pub(super) async fn refuse_newer_targets(
         &self,
         hub: &Hub,
-        found: &mut [Found],
+        found: &mut [SelectedCommand],
     ) -> Result<(), OperationError> {
         for command in found.iter_mut().filter(|it| it.is_pending() && it.listed.kind.controls_instance()) {
             if let Ok(entity) = EntityId::parse(command.id.as_str()) {
@@ -80,6 +84,20 @@ impl Starts {
     }
 }
 
+/// Refuses the commands for sub-orchestrations that may have been erased with an ancestor. No option overrides this.
+pub(super) async fn refuse_erased(hub: &Hub, found: &mut [SelectedCommand]) -> Result<(), OperationError> {
+    for command in found.iter_mut().filter(|it| it.is_pending()) {
+        if let Some(parent) = &command.parent
+            && hub.instance(parent, false).await?.is_none()
+        {
+            let why =
+                "it may have been erased with an ancestor; repeat the replay once the hub has its parent";
+            (command.listed.outcome, command.listed.error) = (ReplayOutcome::Refused, Some(why.to_owned()));
+        }
+    }
+    Ok(())
+}
+
 /// The ids whose replayed start the hub has refused, each with whether its instance is older than that start.
 ///
 /// A newer one is typically the client's own retry, which needs the events.
@@ -88,7 +106,7 @@ pub(super) struct TakenIds(BTreeMap<InstanceId, bool>);
 
 impl TakenIds {
     /// Notes the outcome of a command that was sent.
-    pub(super) async fn note(&mut self, hub: &Hub, command: &Found) {
+    pub(super) async fn note(&mut self, hub: &Hub, command: &SelectedCommand) {
         if command.listed.kind != ReplayKind::Start {
             return;
         }
@@ -100,7 +118,7 @@ impl TakenIds {
     }
 
     /// Refuses a command that was meant for the instance of such a start.
-    pub(super) fn check(&self, command: &mut Found) {
+    pub(super) fn check(&self, command: &mut SelectedCommand) {
         let kind = command.listed.kind;
         let is_meant_for_another =
             |is_older: &bool| kind.controls_instance() || (*is_older && kind == ReplayKind::Raise);

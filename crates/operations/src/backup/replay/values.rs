@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use archive::Error;
 use bytes::Bytes;
 use engine::partition::command::{Command, StorePayload};
-use engine::payload::{PayloadHash, Reference};
+use engine::payload::{PayloadHash, Reference, packed};
 
 use super::submit::Spool;
 
@@ -29,6 +29,7 @@ impl LoggedValues {
             if let Command::StorePayload(StorePayload { part, .. }) = spool.get(*spooled)?
                 && *offset as usize == length
             {
+                let part = packed::plain_part(part);
                 length += part.len();
                 parts.push(part);
             }

@@ -4,7 +4,7 @@ use node::Node;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use crate::backup::manage;
+use crate::backup::status;
 
 /// The state of a hub just before the preview of its replacement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) struct Baseline {
 
 impl Baseline {
     pub(super) async fn take(node: &Node, hub: &str) -> Result<Self, OperationError> {
-        let partitions = manage::status(node, hub).await?.partitions;
+        let partitions = status(node, hub).await?.partitions;
         Ok(Self { last_commands: partitions.into_iter().map(|status| Some(status?.last_command)).collect() })
     }
 

@@ -1,67 +1,53 @@
-//! Restores a whole cluster from a bucket alone. Repeating it continues with the hubs that are still missing.
+//! Plans the restore of a whole cluster from a bucket alone. Repeating it continues with the hubs that are still missing.
 
+use std::sync::Arc;
+
+use api::ClusterRestoreRequest;
+use archive::identity::{AUDIT_PAGE_EVENTS, NodeIdentity, authority};
 use archive::objects::{CatalogHub, CatalogSnapshot};
 use archive::show_time;
-use engine::catalog::backup::{Origin, RestoreJob, SetBackup};
-use engine::catalog::services::ServiceAction;
-use engine::catalog::{AdminOp, ApplyPlan, Audited, Command, SetClusterSettings};
+use engine::catalog::backup::{Origin, RestoreJob};
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
 use node::HUB_DEFAULT;
-use node::catalog::access::audit_event;
+use peers::identity::files::Files;
 use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::source_cluster::SourceCluster;
-use super::{Purpose, RestorePlan, Target};
-use crate::backup::{BackupService, HubHistory, Location, require_cluster_version};
-
-/// The arguments of a cluster restore.
-#[derive(Debug, Clone)]
-pub struct ClusterRequest {
-    /// The location.
-    pub from: String,
-    /// The backup id of the source, if several clusters use the location.
-    pub cluster: Option<String>,
-    /// The time for all hubs; by default each hub's newest cut.
-    pub at: Option<Timestamp>,
-    /// Hubs to leave out: all that had no backup, and for example those whose backup is damaged.
-    pub skip: Vec<String>,
-    /// Import credentials too. One that was revoked after the last catalog snapshot becomes valid again.
-    pub with_credentials: bool,
-    /// [`Purpose::Cluster`] or [`Purpose::Rehearsal`].
-    pub purpose: Purpose,
-}
+use super::{PreparedRestore, Purpose, RestorePlanner, Target};
+use crate::admin::diagnosis::advice::node_flags;
+use crate::backup::{HubHistory, Location};
 
 /// A cluster restore that can be started.
 #[derive(Debug, Clone)]
-pub struct ClusterPlan {
+pub struct PreparedCluster {
     /// The definitions to import.
     pub snapshot: CatalogSnapshot,
     /// The hubs to restore.
-    pub hubs: Vec<RestorePlan>,
+    pub hubs: Vec<PreparedRestore>,
     /// Restores that an earlier call has started or finished.
     pub earlier: Vec<RestoreJob>,
     /// Hubs that are not restored, each with the reason.
     pub left_out: Vec<(String, String)>,
     /// Why the definitions or a hub's data may not be those of the requested time.
     pub warnings: Vec<String>,
+    /// The location, if encryption vouches for the credentials and the audit log in it.
+    pub authentic_at: Option<String>,
 }
 
-impl BackupService {
+impl RestorePlanner {
     /// Reads the catalog of the requested time and plans the restore of each hub. Changes nothing.
-    pub async fn plan_cluster_restore(
+    pub(super) async fn plan_cluster_restore(
         &self,
-        request: &ClusterRequest,
-    ) -> Result<ClusterPlan, OperationError> {
-        require_cluster_version(&self.node).await?;
+        request: &ClusterRestoreRequest,
+        at: Option<Timestamp>,
+    ) -> Result<PreparedCluster, OperationError> {
         let url = request.from.parse::<Location>()?.url().to_owned();
         let (jobs, existing) =
             (self.node.catalog().backups().await?.restores, self.node.catalog().hubs().await?);
         let is_restored = |origin: Option<&Origin>| {
-            origin.is_some_and(|it| {
-                if request.purpose == Purpose::Rehearsal { it.rehearsal } else { it.supersedes }
-            })
+            origin.is_some_and(|it| if request.rehearsal { it.rehearsal } else { it.supersedes })
         };
         if let Some(hub) =
             existing.iter().find(|hub| hub.name != HUB_DEFAULT && !is_restored(hub.origin.as_ref()))
@@ -72,11 +58,12 @@ impl BackupService {
             )));
         }
         let (bucket, own) = (self.stores.bucket(&url)?, self.node.catalog().backups().await?.cluster);
-        let mut source = Box::pin(SourceCluster::find(&bucket, &url, request, &own)).await?;
-        if request.purpose == Purpose::Rehearsal {
+        let mut source = Box::pin(SourceCluster::find(&bucket, &url, request, at, &own)).await?;
+        if request.rehearsal {
             source.snapshot.default_backup = None;
         }
         let (mut planning, mut earlier, mut left_out) = (Vec::new(), Vec::new(), source.left_out.clone());
+        let purpose = if request.rehearsal { Purpose::Rehearsal } else { Purpose::Cluster };
         let mut missing = source.unlisted.clone();
         for hub in &source.snapshot.hubs {
             let exists = existing.iter().any(|it| it.name == hub.name && is_restored(it.origin.as_ref()));
@@ -85,12 +72,12 @@ impl BackupService {
             });
             if exists || job.is_some() {
                 earlier.extend(job.cloned());
-            } else if hub.url.is_empty() && !hub.origin.as_ref().is_some_and(|it| it.supersedes) {
+            } else if !hub.has_backup() {
                 missing.push((hub.name.clone(), "backup was not enabled for it".to_owned()));
             } else if request.skip.contains(&hub.name) {
                 left_out.push((hub.name.clone(), "skipped on request".to_owned()));
             } else {
-                let plan = self.plan_hub(hub, &source, &url, request);
+                let plan = self.plan_hub(hub, &source, &url, purpose);
                 planning.push(async move { plan.await.map_err(|error| suggest_skip(&hub.name, &error)) });
             }
         }
@@ -99,9 +86,32 @@ impl BackupService {
         left_out.extend(missing);
         let mut warnings = source.warnings.clone();
         for job in &earlier {
-            warnings.push(describe_earlier(job, request, hubs.is_empty())?);
+            warnings.push(describe_earlier(job, at, &request.skip, hubs.is_empty())?);
         }
-        Ok(ClusterPlan { snapshot: source.snapshot.clone(), hubs, earlier, left_out, warnings })
+        let (snapshot, authentic_at) = (source.snapshot.clone(), source.is_authentic.then(|| url.clone()));
+        if source.is_authentic {
+            warnings.extend(self.other_ca(&bucket.identities(&snapshot.cluster).await?, &url));
+            let pages = snapshot.audit_number.div_ceil(AUDIT_PAGE_EVENTS);
+            if bucket.audit_page(&snapshot.cluster, pages.saturating_sub(1)).await?.is_none() {
+                warnings.push("The backup lacks the end of the audit log, or all of it.".to_owned());
+            }
+        }
+        Ok(PreparedCluster { snapshot, hubs, earlier, left_out, warnings, authentic_at })
+    }
+
+    /// Says so if the source's clients trust a CA that this cluster does not have. A CA cannot change under running nodes.
+    fn other_ca(&self, nodes: &[NodeIdentity], url: &str) -> Option<String> {
+        let (config, old) = (self.node.config(), authority(nodes)?);
+        let own =
+            Files::new(Arc::clone(&self.node.platform().disk), &config.node.data_dir).ca_certificate().ok();
+        (own.as_ref() != Some(&old.ca) && nodes.iter().any(|it| !it.hosts.is_empty())).then(|| {
+            format!(
+                "This cluster has another CA, so clients reject the certificates that it issues. To keep the old CA, stop \
+                 it, empty its data directories, and follow `outlast recovery status {} --from {}`.",
+                node_flags(config),
+                api::shell_word(url)
+            )
+        })
     }
 
     fn plan_hub<'a>(
@@ -109,8 +119,8 @@ impl BackupService {
         hub: &'a CatalogHub,
         source: &'a SourceCluster,
         from: &'a str,
-        request: &'a ClusterRequest,
-    ) -> BoxFuture<'a, Result<RestorePlan, OperationError>> {
+        purpose: Purpose,
+    ) -> BoxFuture<'a, Result<PreparedRestore, OperationError>> {
         Box::pin(async move {
             // A restored hub that was never thawed has no archive of its own.
             let (url, id) = match hub.origin.as_ref().filter(|_| hub.url.is_empty()) {
@@ -127,62 +137,8 @@ impl BackupService {
             let current = found.histories.of_archive(id).map(|it| it.id.clone());
             found.newest = current.is_none().then(|| id.clone());
             found.narrow(&source.snapshot.cluster, id, current.as_deref())?;
-            let (point, target) = (found.point(request.at).await?, Target::New(hub.name.clone()));
-            Box::pin(self.plan_restore(point, &target, request.at, request.purpose)).await
-        })
-    }
-
-    /// Starts the planned restores and imports the cluster's settings. Returns the jobs to wait for.
-    pub fn begin_cluster_restore<'a>(
-        &'a self,
-        plan: &'a ClusterPlan,
-        by: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, OperationError>> {
-        Box::pin(async move {
-            let snapshot = &plan.snapshot;
-            let detail =
-                format!("audit event {} hash {}", snapshot.audit_number, hex::encode(&snapshot.audit_hash));
-            self.node
-                .catalog()
-                .record_audit_event(by, audit_event(AdminOp::RestoreCluster, &snapshot.cluster, &detail))
-                .await?;
-            let mut jobs = plan.earlier.clone();
-            for hub in &plan.hubs {
-                jobs.push(self.begin_restore(hub, by).await?);
-            }
-            let (existing, mut services) = (self.node.catalog().services().await?, snapshot.services.clone());
-            // Any other action would let a writer of the bucket run code.
-            services.retain(|it| {
-                it.action() == ServiceAction::Import && existing.iter().all(|old| old.name != it.name)
-            });
-            let known = self.node.catalog().credentials().await?;
-            let new =
-                snapshot.credentials.iter().filter(|it| known.iter().all(|known| known.name != it.name));
-            let default = snapshot
-                .default_backup
-                .clone()
-                .map(|it| Command::SetBackup(SetBackup { nonce: self.stores.nonce(), ..it }));
-            let settings = Some(snapshot.settings).filter(|it| *it != SetClusterSettings::default());
-            let commands = new
-                .cloned()
-                .map(Command::CreateCredential)
-                .chain(services.into_iter().map(Command::ChangeService))
-                .chain(default)
-                .chain(settings.map(Command::SetClusterSettings));
-            let steps: Vec<_> =
-                commands.map(|it| Audited { by: by.to_owned(), command: Some(it), request: None }).collect();
-            // Each restore that finishes meanwhile changes the version that a plan must name.
-            let mut outcome = Ok(());
-            for _ in 0..=jobs.len() {
-                let version = self.node.catalog().cluster_settings().await?.version;
-                let import =
-                    ApplyPlan { token: self.stores.nonce(), version, steps: steps.clone(), request: None };
-                outcome = self.node.catalog().change_hub("", Command::ApplyPlan(import)).await.map(drop);
-                if outcome.is_ok() {
-                    break;
-                }
-            }
-            Ok(outcome.map(|()| jobs)?)
+            let (point, target) = (found.point(source.at).await?, Target::New(hub.name.clone()));
+            Box::pin(self.plan_restore(point, &target, source.at, purpose)).await
         })
     }
 }
@@ -190,20 +146,18 @@ impl BackupService {
 /// Says that a hub keeps the data of an earlier call. Fails if the request is for another time and would restore nothing.
 fn describe_earlier(
     job: &RestoreJob,
-    request: &ClusterRequest,
+    at: Option<Timestamp>,
+    skip: &[String],
     restores_nothing: bool,
 ) -> Result<String, OperationError> {
-    let (name, wanted) = (&job.hub.name, request.at.map(show_time));
+    let (name, wanted) = (&job.hub.name, at.map(show_time));
     let at = wanted.as_ref().map(|at| format!(" --at {at}")).unwrap_or_default();
     let text = format!(
         "{name:?} keeps the data of {} from restore {}; to restore it again, run `outlast hub restore {name}{at} --replace`",
         show_time(job.at.into()),
         job.id
     );
-    if restores_nothing
-        && job.requested != wanted.as_deref().unwrap_or("latest")
-        && !request.skip.contains(name)
-    {
+    if restores_nothing && job.requested != wanted.as_deref().unwrap_or("latest") && !skip.contains(name) {
         return Err(OperationError::RestoreRefused(format!("task hub {text}, or pass --skip {name}")));
     }
     Ok(format!("Task hub {text}."))

@@ -12,8 +12,8 @@ use procedures::{Host as _, OperationError, Progress, restore};
 use runtime::observe::codes;
 use tokio::sync::watch;
 
-use super::Pause;
-use crate::backup::{BackupService, JobHost};
+use super::{Pause, fit};
+use crate::backup::JobHost;
 
 /// A job moves to another node when its founder has been unresponsive for this many failure timeouts.
 const FOUNDER_TIMEOUTS: u32 = 3;
@@ -30,7 +30,7 @@ fn has_turn(job: &RestoreJob, all: &[RestoreJob]) -> bool {
     !all.iter().any(|it| it.id < job.id && it.node == job.node && is_running(it))
 }
 
-impl BackupService {
+impl JobHost {
     /// Takes this node's next step of a restore, or waits until one may be due.
     ///
     /// Other changes of the catalog do not end the wait, because a cluster restore queues many restores.
@@ -46,11 +46,10 @@ impl BackupService {
         // The list may predate the end of the previous attempt.
         let all = self.node.catalog().backups().await?.restores;
         let Some(job) = all.iter().find(|it| it.id == id) else { return Ok(Progress::Ended) };
-        let host = JobHost::new(&self.stores);
-        let progress = if job.node != host.id().0 || job.stage() != RestoreStage::Staging {
-            Box::pin(restore::round(&host, job)).await?
+        let progress = if job.node != self.id().0 || job.stage() != RestoreStage::Staging {
+            Box::pin(restore::round(self, job)).await?
         } else if has_turn(job, &all) {
-            Box::pin(self.attempt_restore(host, job, listed)).await?
+            Box::pin(self.attempt_restore(job, listed)).await?
         } else {
             Progress::Waiting
         };
@@ -63,21 +62,16 @@ impl BackupService {
     }
 
     /// An attempt that is cancelled or reassigned ends at its next progress report.
-    async fn attempt_restore(
-        &self,
-        mut host: JobHost,
-        job: &RestoreJob,
-        listed: &Restores,
-    ) -> Result<Progress, OperationError> {
+    async fn attempt_restore(&self, job: &RestoreJob, listed: &Restores) -> Result<Progress, OperationError> {
         let pause = Pause::new();
-        host.pause = Some(Arc::clone(&pause));
+        let host = Self { pause: Some(Arc::clone(&pause)), ..self.clone() };
         let outcome = tokio::select! {
             biased;
             outcome = Box::pin(restore::round(&host, job)) => outcome,
             never = Box::pin(self.track_pauses(job, &pause, listed)) => match never {},
         };
         // A commit whose reply was lost may have created the hub.
-        outcome.inspect_err(|_| self.node.refresh_hubs())
+        outcome.inspect_err(|_| self.node.hub_opener().refresh_hubs())
     }
 
     /// Records why the attempt waits for its store, and holds its reads back while another restore has the turn.
@@ -102,9 +96,7 @@ impl BackupService {
             pause.has_turn.send_replace(cause.is_none() && has_turn(&job, &listed.borrow()));
             let text = cause.map(|it| OperationError::Coded(code, it).record()).unwrap_or_default();
             let update = job.update(RestoreStep::Pause(text.clone()));
-            if recorded.as_ref() != Some(&text)
-                && catalog.has_cluster_version(update.since()).await.unwrap_or(false)
-            {
+            if recorded.as_ref() != Some(&text) {
                 let outcome = catalog.commit_step(update.into(), None).await;
                 recorded = matches!(outcome, Ok(None)).then_some(text);
             }
@@ -115,12 +107,12 @@ impl BackupService {
         if !self.node.catalog().is_leader() {
             return Ok(());
         }
-        let (layout, founder) = (self.node.layout().await?, NodeId(job.node));
-        let timeout = self.node.config().peers.silence_max * FOUNDER_TIMEOUTS;
+        let (layout, founder) = (self.node.layouts().read().await?, NodeId(job.node));
+        let timeout = self.node.config().peers.failure_timeout * FOUNDER_TIMEOUTS;
         let is_lost =
             layout.absent.nodes.get(&founder).is_some_and(|it| it.since + timeout <= layout.absent.at);
         if is_lost || layout.node(founder).is_none() {
-            let (_, next, _) = self.fit(job.hub.clone(), &layout).await?;
+            let (_, next, _) = fit(&self.node, job.hub.clone(), &layout).await?;
             if next != founder {
                 self.node.catalog().commit_step(job.update(RestoreStep::Assign(next.0)).into(), None).await?;
             }

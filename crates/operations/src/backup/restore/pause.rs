@@ -139,7 +139,7 @@ impl PausingStore {
                 Err(error) => Err(error),
             };
             match outcome {
-                Err(error @ (Error::Unavailable(_) | Error::Denied(_) | Error::Key(_))) => {
+                Err(error) if error.is_unavailable() || matches!(error, Error::Denied(_) | Error::Key(_)) => {
                     request.blame(error.to_string())
                 }
                 outcome => return outcome,
@@ -211,6 +211,14 @@ impl Store for PausingStore {
 
     async fn create(&self, path: &str, bytes: Bytes) -> Result<bool, Error> {
         self.pause.start().watch(path, self.store()?.create(path, bytes)).await
+    }
+
+    async fn encrypt_field(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        self.store()?.encrypt_field(path, bytes).await
+    }
+
+    async fn decrypt_field(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        self.store()?.decrypt_field(path, bytes).await
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {

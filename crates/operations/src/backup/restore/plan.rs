@@ -1,20 +1,23 @@
-//! Plans, starts and cancels the restore of one hub.
+//! Plans the restore of one hub.
+
+use std::sync::Arc;
 
 use archive::objects::Descriptor;
-use engine::catalog::backup::{
-    Backups, Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup, TAKEOVER_SINCE,
-};
-use engine::catalog::{Command, CreateHub, HubView, PlacementPolicy};
+use engine::catalog::backup::{Backups, Origin, RestoreJob, SetBackup};
+use engine::catalog::{CreateHub, HubView, PlacementPolicy};
 use engine::id::NodeId;
 use engine::time::Timestamp;
-use futures_util::future::BoxFuture;
-use node::HubError;
 use node::catalog::layout::{Layout, ReplicasWanted};
+use node::{HubError, Node};
 use procedures::OperationError;
 use runtime::observe::codes;
 
+use super::settings;
 use crate::backup::activation::count_usable_nodes;
-use crate::backup::{BackupService, JobHost, RestorePoint, publish, require_cluster_version};
+use crate::backup::flush::Flusher;
+use crate::backup::history::{Registers, Takeovers};
+use crate::backup::sources::RestorePoints;
+use crate::backup::{JobHost, ObjectStores, RestorePoint, publish};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
 pub(in crate::backup) const LINEAGE_LEAP: u64 = 16;
@@ -41,7 +44,7 @@ pub enum Purpose {
 
 /// A restore that can be started.
 #[derive(Debug, Clone)]
-pub struct RestorePlan {
+pub struct PreparedRestore {
     /// The cut to restore.
     pub point: RestorePoint,
     /// The job for the catalog.
@@ -54,23 +57,32 @@ pub struct RestorePlan {
     pub(super) baseline: Option<super::baseline::Baseline>,
 }
 
-impl BackupService {
+/// Plans restores of hubs and clusters. It changes nothing in the catalog.
+#[derive(Debug, Clone)]
+pub struct RestorePlanner {
+    pub(in crate::backup) node: Arc<Node>,
+    pub(in crate::backup) stores: Arc<ObjectStores>,
+    pub(in crate::backup) registers: Registers,
+    pub(in crate::backup) flusher: Flusher,
+    pub(in crate::backup) points: RestorePoints,
+    pub(in crate::backup) takeovers: Takeovers,
+    pub(in crate::backup) host: JobHost,
+}
+
+impl RestorePlanner {
     /// Checks the target and chooses the founder. `requested` is the time that the operator gave. Changes nothing.
-    pub async fn plan_restore(
+    pub(super) async fn plan_restore(
         &self,
         point: RestorePoint,
         target: &Target,
         requested: Option<Timestamp>,
         purpose: Purpose,
-    ) -> Result<RestorePlan, OperationError> {
-        require_cluster_version(&self.node).await?;
+    ) -> Result<PreparedRestore, OperationError> {
         let (Target::New(name) | Target::Replace(name)) = target;
-        let (layout, backups) = (self.node.layout().await?, self.node.catalog().backups().await?);
+        let (layout, backups) = (self.node.layouts().read().await?, self.node.catalog().backups().await?);
         if let Some(job) = backups.restores.iter().find(|job| job.is_running() && job.hub.name == *name) {
-            return Err(OperationError::RestoreRefused(format!(
-                "restore {} to {name:?} is still running; wait for it or cancel it",
-                job.id
-            )));
+            let why = format!("restore {} to {name:?} is still running; wait for it or cancel it", job.id);
+            return Err(OperationError::RestoreRefused(why));
         }
         if backups.links.iter().any(|link| link.hub == *name) {
             let why = format!(
@@ -78,27 +90,31 @@ impl BackupService {
             );
             return Err(OperationError::Coded(&codes::LINK_REFUSED, why));
         }
-        let replaced = Self::check_target(target, &layout)?;
-        let source = &point.descriptor;
+        let replaced = check_target(target, &layout)?;
+        let source = &Box::pin(point.archive.bucket.with_subscriptions(point.descriptor.clone())).await?;
         // A replacement keeps today's policies: they describe the cluster, not the data.
-        let wanted = match replaced {
+        let mut wanted = match replaced {
             Some(old) => publish::definition(old, &self.node.catalog().leases().await?),
             None => source.hub.clone(),
         };
+        if replaced.is_some() && source.cluster != backups.cluster {
+            settings::inherit(&mut wanted, &source.hub);
+        }
         // The nodes that an earlier placement policy required may be gone.
         let is_own = replaced.is_none() && source.cluster == backups.cluster;
         let original = layout.hubs.iter().find(|it| is_own && it.name == source.hub.name);
         let wanted = CreateHub {
             name: name.clone(),
             partitions: source.hub.partitions,
+            key_partitions: source.hub.key_partitions,
             mode: source.hub.mode,
             volatile: source.hub.volatile,
             placement: original.map(|it| it.placement.clone()).or(wanted.placement),
             ..wanted
         };
-        let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
+        let (hub, node, mut warnings) = fit(&self.node, wanted, &layout).await?;
         if let Some(old) = replaced {
-            warnings.extend(Box::pin(JobHost::new(&self.stores).check_replaceable(old, &layout)).await?);
+            warnings.extend(Box::pin(self.host.check_replaceable(old, &layout)).await?);
         }
         warnings.extend(point.cut.unconfirmed.as_ref().map(|it| it.explain(name)));
         warnings.extend(point.caveats.warnings());
@@ -124,16 +140,18 @@ impl BackupService {
             node: node.0,
             ..RestoreJob::default()
         };
-        let shortage = replica_warning(&job.hub, &layout).filter(|_| self.node.is_one_of_several());
-        let mut plan = RestorePlan { point, job, warnings, lacks_nodes: shortage.is_some(), baseline: None };
-        plan.warnings.extend(shortage);
+        let lack = replica_warning(&job.hub, &layout).filter(|_| self.node.gateway().is_clustered());
+        let mut plan = PreparedRestore { point, job, warnings, lacks_nodes: lack.is_some(), baseline: None };
+        plan.warnings.extend(lack);
         Box::pin(self.apply_purpose(&mut plan, purpose, &layout, &backups)).await?;
+        plan.warnings.extend(settings::warnings(self.node.config(), &plan.job));
+        plan.warnings.extend(after_backup_warning(&plan.job, &backups));
         Ok(plan)
     }
 
     async fn apply_purpose(
         &self,
-        plan: &mut RestorePlan,
+        plan: &mut PreparedRestore,
         purpose: Purpose,
         layout: &Layout,
         backups: &Backups,
@@ -142,11 +160,8 @@ impl BackupService {
         // Trying another time during a rehearsal must not turn it into a takeover.
         let replaces_rehearsal = replaced.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.rehearsal);
         if purpose == Purpose::Rehearsal || replaces_rehearsal {
-            if !self.node.catalog().has_cluster_version(TAKEOVER_SINCE).await? {
-                return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
-            }
             if let Some(old) = replaced.filter(|it| it.backup.url == plan.point.url && !replaces_rehearsal)
-                && !publish::awaits_takeover(old, &self.node.current_hub(&old.name).await?.1).await?
+                && !publish::awaits_takeover(old, &self.node.hubs().current(&old.name).await?.1).await?
             {
                 return Err(OperationError::RestoreRefused(
                     "a rehearsal cannot replace its own source; give it another name with --as".to_owned(),
@@ -161,7 +176,7 @@ impl BackupService {
             );
             return Ok(());
         }
-        self.plan_takeover(plan, replaced, purpose == Purpose::Cluster).await?;
+        self.takeovers.plan_takeover(plan, replaced, purpose == Purpose::Cluster).await?;
         // An owner that is backed up to its history's location can be fenced in turn.
         let is_unset = plan.job.backup.is_none() && backups.default.is_none();
         if purpose == Purpose::Cluster || (plan.job.origin.supersedes && is_unset) {
@@ -170,91 +185,65 @@ impl BackupService {
         }
         Ok(())
     }
+}
 
-    /// Returns the hub to be replaced.
-    fn check_target<'a>(target: &Target, layout: &'a Layout) -> Result<Option<&'a HubView>, OperationError> {
-        let (Target::New(name) | Target::Replace(name)) = target;
-        match (target, layout.hubs.iter().find(|hub| hub.name == *name)) {
-            (_, Some(hub)) if hub.deleted.is_some() => Err(HubError::Deleted(name.clone()).into()),
-            (Target::New(_), None) => Ok(None),
-            (Target::New(_), Some(_)) => Err(HubError::Exists(name.clone()).into()),
-            (Target::Replace(_), None) => Err(HubError::NotFound(name.clone()).into()),
-            (Target::Replace(_), Some(hub)) => Ok(Some(hub)),
-        }
+/// Returns the hub to be replaced.
+fn check_target<'a>(target: &Target, layout: &'a Layout) -> Result<Option<&'a HubView>, OperationError> {
+    let (Target::New(name) | Target::Replace(name)) = target;
+    match (target, layout.hubs.iter().find(|hub| hub.name == *name)) {
+        (_, Some(hub)) if hub.deleted.is_some() => Err(HubError::Deleted(name.clone()).into()),
+        (Target::New(_), None) => Ok(None),
+        (Target::New(_), Some(_)) => Err(HubError::Exists(name.clone()).into()),
+        (Target::Replace(_), None) => Err(HubError::NotFound(name.clone()).into()),
+        (Target::Replace(_), Some(hub)) => Ok(Some(hub)),
     }
+}
 
-    /// Adapts a definition to this cluster's nodes, and picks the founder.
-    pub(in crate::backup) async fn fit(
-        &self,
-        mut hub: CreateHub,
-        layout: &Layout,
-    ) -> Result<(CreateHub, NodeId, Vec<String>), OperationError> {
-        let (mut warnings, me) = (Vec::new(), self.node.gateway().me());
-        let has_site = |site: &str| match layout.nodes.is_empty() {
-            true => site == self.node.config().location.site,
-            false => layout.nodes.iter().any(|node| node.site == site && !node.witness),
-        };
-        if hub.policy.take_if(|policy| !policy.sites_beyond(None).all(has_site)).is_some() {
-            warnings.push(
-                "The lease policy names a site without nodes here and is reset to the default.".to_owned(),
-            );
-        }
-        let is_unmet = |policy: &mut PlacementPolicy| {
-            policy != PlacementPolicy::ANYWHERE
-                && !layout.nodes.iter().any(|node| !node.witness && policy.bars(&node.fault_domain).is_none())
-        };
-        if let Some(policy) = hub.placement.take_if(is_unmet) {
-            warnings
-                .push(format!("No node here satisfies the placement policy ({policy}), so it is dropped."));
-        }
-        let policy = hub.placement.clone();
-        let wanted =
-            ReplicasWanted { min: Some(1), one_domain_is_fine: true, policy, ..ReplicasWanted::default() };
-        let fresh = self.node.new_hub(&hub.name, (hub.partitions, hub.mode()), (wanted, layout)).await?;
-        let holders = fresh
-            .placements
-            .iter()
-            .flat_map(|placed| &placed.nodes)
-            .filter_map(|id| layout.node(NodeId(*id)));
-        let founder =
-            holders.filter(|node| !node.witness).max_by_key(|node| node.id == me).map_or(me, |node| node.id);
-        let owner = hub.owner.filter(|site| has_site(site)).or(fresh.owner);
-        Ok((
-            CreateHub { key: fresh.key, owner, policy: hub.policy.or(fresh.policy), ..hub },
-            founder,
-            warnings,
-        ))
+/// Adapts a definition to this cluster's nodes, and picks the founder.
+pub(in crate::backup) async fn fit(
+    node: &Node,
+    mut hub: CreateHub,
+    layout: &Layout,
+) -> Result<(CreateHub, NodeId, Vec<String>), OperationError> {
+    let (mut warnings, me) = (Vec::new(), node.gateway().me());
+    let has_site = |site: &str| match layout.nodes.is_empty() {
+        true => site == node.config().location.site,
+        false => layout.nodes.iter().any(|node| node.site == site && !node.witness),
+    };
+    if hub.policy.take_if(|policy| !policy.sites_beyond(None).all(has_site)).is_some() {
+        warnings
+            .push("The lease policy names a site without nodes here and is reset to the default.".to_owned());
     }
+    let is_unmet = |policy: &mut PlacementPolicy| {
+        policy != PlacementPolicy::ANYWHERE
+            && !layout.nodes.iter().any(|node| !node.witness && policy.bars(&node.fault_domain).is_none())
+    };
+    if let Some(policy) = hub.placement.take_if(is_unmet) {
+        warnings.push(format!("No node here satisfies the placement policy ({policy}), so it is dropped."));
+    }
+    let policy = hub.placement.clone();
+    let wanted =
+        ReplicasWanted { min: Some(1), one_domain_is_fine: true, policy, ..ReplicasWanted::default() };
+    let fresh =
+        node.hub_admin().create_command(&hub.name, (hub.partitions, hub.mode()), (wanted, layout)).await?;
+    let holders =
+        fresh.placements.iter().flat_map(|placed| &placed.nodes).filter_map(|id| layout.node(NodeId(*id)));
+    let founder =
+        holders.filter(|node| !node.witness).max_by_key(|node| node.id == me).map_or(me, |node| node.id);
+    let owner = hub.owner.filter(|site| has_site(site)).or(fresh.owner);
+    Ok((CreateHub { key: fresh.key, owner, policy: hub.policy.or(fresh.policy), ..hub }, founder, warnings))
+}
 
-    /// Records a planned restore in the catalog. From then on it runs without the caller.
-    pub async fn begin_restore(&self, plan: &RestorePlan, by: &str) -> Result<RestoreJob, OperationError> {
-        let job = RestoreJob { by: by.to_owned(), ..plan.job.clone() };
-        self.change(&plan.job.hub.name, by, Command::BeginRestore(Box::new(job))).await?;
-        let jobs = self.node.catalog().backups().await?.restores;
-        jobs.into_iter()
-            .find(|job| job.hub.key == plan.job.hub.key)
-            .ok_or_else(|| HubError::NotFound(plan.job.hub.name.clone()).into())
-    }
-
-    /// A running restore, or its receipt.
-    pub async fn restore_job(&self, id: u32) -> Result<RestoreJob, OperationError> {
-        let job = self.node.catalog().backups().await?.restores.into_iter().find(|job| job.id == id);
-        job.ok_or_else(|| OperationError::RestoreRefused(format!("there is no restore {id}")))
-    }
-
-    /// Aborts a restore that has not created its hub yet.
-    pub fn cancel_restore<'a>(&'a self, id: u32, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
-        Box::pin(async move {
-            let job = self.restore_job(id).await?;
-            if job.stage() != RestoreStage::Staging {
-                return Err(OperationError::RestoreRefused(format!(
-                    "restore {id} has ended and cannot be cancelled"
-                )));
-            }
-            let why = OperationError::Coded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
-            self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
-        })
-    }
+/// Warns of activities that would wait for a backup that the restored hub does not get.
+fn after_backup_warning(job: &RestoreJob, backups: &Backups) -> Option<String> {
+    let (hub, activity) = (&job.hub.name, job.hub.limits.as_ref()?.after_backup().next()?);
+    job.backup.as_ref().or(backups.default.as_ref()).is_none_or(|it| it.url.is_empty()).then(|| {
+        format!(
+            "The hub has no backup, so its after-backup activities will wait. Enable one, or turn that off for each: \
+             `outlast hub limit {hub} --activity {} --after-backup=false`.",
+            api::shell_word(activity)
+        )
+    })
 }
 
 /// Warns, before anything is replaced, of a thaw that would wait for nodes.

@@ -2,25 +2,30 @@
 //!
 //! Nodes follow the catalog with a delay, and the frozen hub that was replaced still answers reads.
 
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::backup::{RestoreJob, RestoreStage, TAKEOVER_SINCE};
+use engine::catalog::backup::{RestoreJob, RestoreStage};
 use futures_util::future::{BoxFuture, join_all};
+use node::Node;
 use peers::node_calls::{NodeCall, Service};
+use runtime::tasks::Supervisor;
 
-use crate::backup::{BackupService, report};
+use super::RestoreJobs;
+use crate::backup::report;
 
 /// Takes the id and the former name of each replaced hub.
 const CALL: NodeCall<Vec<(u32, String)>, ()> = NodeCall::json(Service::CloseReplaced);
 /// A hung node must not hide a receipt.
 const NODE_WAIT: Duration = Duration::from_secs(5);
 
-impl BackupService {
-    pub(in crate::backup) async fn serve_replacements(&self) {
-        CALL.serve(self.node.gateway(), |hubs| self.node.close_replaced(hubs)).await;
-    }
+pub(in crate::backup) fn serve_replacements(node: &Arc<Node>, tasks: &Supervisor) {
+    tasks.spawn("replaced hubs", node, |node, _| async move {
+        CALL.serve(node.gateway(), |hubs| node.hub_opener().close_replaced(hubs)).await;
+    });
+}
 
+impl RestoreJobs {
     /// The progress or receipt of each restore.
     pub fn report_restores<'a>(&'a self, jobs: &'a [RestoreJob]) -> BoxFuture<'a, Vec<api::Restore>> {
         Box::pin(async move {
@@ -34,13 +39,11 @@ impl BackupService {
                 .map(|it| (it.replaces, it.hub.name.clone()))
                 .collect();
             if !hubs.is_empty() {
-                self.node.close_replaced(hubs.clone()).await;
-                if gateway.agreed().cluster_version() >= TAKEOVER_SINCE {
-                    let layout = self.node.catalog().cached();
-                    let calls: Vec<_> =
-                        layout.nodes.iter().map(|it| CALL.call(gateway, it.id, &hubs, NODE_WAIT)).collect();
-                    join_all(calls).await;
-                }
+                self.node.hub_opener().close_replaced(hubs.clone()).await;
+                let layout = self.node.catalog().cached();
+                let calls: Vec<_> =
+                    layout.nodes.iter().map(|it| CALL.call(gateway, it.id, &hubs, NODE_WAIT)).collect();
+                join_all(calls).await;
                 closed().extend(hubs.iter().map(|it| it.0));
             }
             jobs.iter().map(report::restore).collect()

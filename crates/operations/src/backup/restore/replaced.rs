@@ -20,7 +20,7 @@ use procedures::OperationError;
 use procedures::restore::RestoreHost;
 use runtime::observe::codes;
 
-use crate::backup::{JobHost, awaits_takeover, manage};
+use crate::backup::{JobHost, awaits_takeover, flush, status};
 
 /// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
@@ -36,12 +36,12 @@ struct Outage {
 
 impl JobHost {
     async fn outage(&self, view: &HubView, layout: &Layout) -> Result<Outage, OperationError> {
-        let statuses = (0..).map(PartitionId).zip(manage::status(&self.node, &view.name).await?.partitions);
+        let statuses = (0..).map(PartitionId).zip(status(&self.node, &view.name).await?.partitions);
         let mut groups = Vec::from_iter(statuses.filter(|(_, it)| it.is_none()).map(|(it, _)| (view.id, it)));
         if groups.is_empty() {
             return Ok(Outage::default());
         }
-        let collected = self.node.collect_evidence(&groups, EVIDENCE_WAIT).await;
+        let collected = self.node.inspector().collect_evidence(&groups, EVIDENCE_WAIT).await;
         // A replica that was not reported may complete a quorum.
         groups.retain(|group| {
             collected.unanswered.is_empty()
@@ -60,10 +60,10 @@ impl JobHost {
         let (Outage { partitions, lost }, name) = (self.outage(view, layout).await?, &view.name);
         let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string)).join(" ");
         let mut warnings = Vec::from_iter(self.unarchived_writes(view).await?);
-        if partitions.is_empty() || !self.node.is_one_of_several() {
+        if partitions.is_empty() || !self.node.gateway().is_clustered() {
             return Ok(warnings);
         }
-        if !self.node.unfenceable(layout, &lost).is_empty() {
+        if !self.node.fences().unfenceable(layout, &lost).is_empty() {
             return Err(OperationError::RestoreRefused(format!(
                 "cannot replace {name:?}: unreachable nodes may still serve its partitions without a quorum; \
                  run `outlast partition recover {name} {numbers}` first, or restore under another name with --as"
@@ -76,7 +76,7 @@ impl JobHost {
     }
 
     async fn unarchived_writes(&self, view: &HubView) -> Result<Option<String>, OperationError> {
-        let status = manage::status(&self.node, &view.name).await?;
+        let status = status(&self.node, &view.name).await?;
         let cause = match status.problem {
             _ if status.freezes.contains(FROZEN_RESTORED) => return Ok(None),
             _ if !view.backup.is_enabled() => "its backup is disabled".to_owned(),
@@ -98,16 +98,16 @@ impl JobHost {
         if let Some(partition) = outage.partitions.first() {
             return Err(lagging(format!("partition {partition} had no quorum")));
         }
-        let (_, hub) = self.node.current_hub(&view.name).await?;
+        let (_, hub) = self.node.hubs().current(&view.name).await?;
         if awaits_takeover(view, &hub).await? {
             return Ok(());
         }
         if !view.backup.is_enabled() {
             // A hub that was never thawed has no writes of its own.
-            let is_unused = manage::status(&self.node, &view.name).await?.freezes.contains(FROZEN_RESTORED);
+            let is_unused = status(&self.node, &view.name).await?.freezes.contains(FROZEN_RESTORED);
             return if is_unused { Ok(()) } else { Err(OperationError::Disabled(view.name.clone())) };
         }
-        let upload = Box::pin(manage::archive_barrier(view, &hub, Barrier::default()));
+        let upload = Box::pin(flush::archive_barrier(view, &hub, Barrier::default()));
         let late = |_| lagging(format!("the last upload did not finish within {LAST_UPLOAD_WAIT:?}"));
         tokio::time::timeout(LAST_UPLOAD_WAIT, upload).await.map_err(late)?.map(drop)
     }
@@ -118,14 +118,14 @@ impl JobHost {
         job: &RestoreJob,
         operation: &Operation,
     ) -> Result<(HubView, Outage), OperationError> {
-        let (view, hub) = self.node.current_hub(&job.hub.name).await?;
+        let (view, hub) = self.node.hubs().current(&job.hub.name).await?;
         if view.id.0 != job.replaces {
             return Err(OperationError::RestoreRefused(format!(
                 "another task hub has taken the name {:?}",
                 view.name
             )));
         }
-        let outage = self.outage(&view, &self.node.layout().await?).await?;
+        let outage = self.outage(&view, &self.node.layouts().read().await?).await?;
         let available = hub.partition_ids().filter(|it| !outage.partitions.contains(it));
         let requests: Vec<_> =
             available.map(|it| hub.submit_to_partition(it, operation.clone().into())).collect();
@@ -152,7 +152,7 @@ impl RestoreHost for JobHost {
         }
         let why = failure.map(|it| it.record()).unwrap_or_default();
         let (has_changed, update) = (why != job.unarchived, job.update(RestoreStep::Unarchived(why)));
-        if has_changed && self.node.catalog().has_cluster_version(update.since()).await? {
+        if has_changed {
             self.node.catalog().commit_step(update.into(), None).await?;
         }
         Ok(outage.partitions.is_empty())
@@ -160,15 +160,16 @@ impl RestoreHost for JobHost {
 
     async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), OperationError> {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
-        if outage.partitions.is_empty() || !self.node.is_one_of_several() {
+        if outage.partitions.is_empty() || !self.node.gateway().is_clustered() {
             return Ok(());
         }
-        let (recoveries, layout) = (self.node.catalog().recoveries().await?, self.node.layout().await?);
+        let (recoveries, layout) =
+            (self.node.catalog().recoveries().await?, self.node.layouts().read().await?);
         let next = layout.next_lineage(&view, &recoveries);
         let lineages = outage.partitions.iter().map(|it| ((view.id, *it), next)).collect();
         // The survivors are not sealed, so the fence must outlast their node leases too.
         let holders = layout.possible_holders(outage.partitions.iter().map(|it| (view.id, *it)));
-        let fenced = self.node.fence(&lineages, &holders, &BTreeSet::new()).await;
+        let fenced = self.node.fences().fence(&lineages, &holders, &BTreeSet::new()).await;
         fenced.map_err(|why| OperationError::RestoreRefused(why.to_string()))
     }
 

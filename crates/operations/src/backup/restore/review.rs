@@ -1,23 +1,21 @@
-//! Prepares restores for an operator's review, and later starts exactly the cuts that were reviewed.
+//! Prepares restores for an operator's review.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{BackupTaskResult, PlannedClusterRestore, PlannedRestore};
-use archive::stage::Meter;
-use archive::{Error, show_time};
+use api::{BackupTaskResult, ClusterRestoreRequest, PlannedClusterRestore, PlannedRestore};
+use archive::{Error, Meter, show_time};
 use engine::catalog::Approval;
-use engine::catalog::backup::RestoreJob;
 use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
-use node::HubError;
+use node::{HubError, Node};
 use procedures::OperationError;
-use runtime::observe::{codes, rfc3339};
+use runtime::observe::rfc3339;
 
 use super::baseline::Baseline;
-use super::{ClusterPlan, ClusterRequest, Purpose, RestorePlan, Target};
-use crate::backup::{BackupService, RestorePoint, Selector, TaskOutput, report};
+use super::{PreparedCluster, PreparedRestore, Purpose, RestorePlanner, Target};
+use crate::backup::{RestorePoint, Selector, TaskOutput, preview, report};
 
 /// How long a plan waits for a live hub to upload its pending entries.
 const FLUSH_WAIT: Duration = Duration::from_secs(10);
@@ -27,11 +25,11 @@ const WARNINGS: [&str; 5] = [
     "An orchestration that is started again gets new idempotency keys in the Rust SDK.",
     "Lifecycle events that are delivered again get new ids.",
     "Queued writes still name the old hub; list them with `outlast node queued list`, then resend or drop each.",
-    "Instance retention and subscriptions are node settings and are not restored.",
+    "Retention and subscriptions are restored if they are set on the hub, but not if they are node settings.",
 ];
 
 const NOT_IN_BACKUP: &str = "Not brought back: an unknown number of writes after each restore point, queued writes, \
-    deleted task hubs, links, the audit log, pending approvals, earlier versions of services, and node settings.";
+    deleted task hubs, links, pending approvals, earlier versions of services, and node settings.";
 
 const LATEST_NOTE: &str =
     "The latest restore point is complete up to the time shown, and may also hold later writes.";
@@ -43,9 +41,9 @@ const ONE_LOCATION: &str =
 #[derive(Debug)]
 pub enum Prepared {
     /// Hubs at one time.
-    Hubs(Vec<RestorePlan>),
+    Hubs(Vec<PreparedRestore>),
     /// A whole cluster.
-    Cluster(Box<ClusterPlan>),
+    Cluster(Box<PreparedCluster>),
 }
 
 /// The arguments of a restore of hubs.
@@ -63,7 +61,7 @@ pub struct HubsRequest {
     pub by: String,
 }
 
-impl BackupService {
+impl RestorePlanner {
     /// Plans and previews the restore of hubs to one time.
     ///
     /// A relative time keeps the meaning that it had when the caller asked for approval. Otherwise repeating the
@@ -79,7 +77,7 @@ impl BackupService {
             if let Some(relative) = &relative {
                 let is_replaced =
                     |name: &str| hubs.iter().any(|(_, it)| matches!(it, Target::Replace(hub) if hub == name));
-                let approvals = self.replacement_approvals(&by).await?;
+                let approvals = replacement_approvals(&self.node, &by).await?;
                 let pinned = approvals
                     .iter()
                     .filter(|it| is_replaced(&it.on))
@@ -109,7 +107,13 @@ impl BackupService {
             if preview && purpose != Purpose::Rehearsal {
                 for (((selector, _), plan), shown) in hubs.iter().zip(&plans).zip(&mut shown.hubs) {
                     shown.preview = Some(
-                        Box::pin(self.preview(&selector.hub, plan.point.clone(), Arc::clone(&meter))).await?,
+                        Box::pin(preview::preview(
+                            &self.stores,
+                            &selector.hub,
+                            plan.point.clone(),
+                            Arc::clone(&meter),
+                        ))
+                        .await?,
                     );
                 }
             }
@@ -121,14 +125,14 @@ impl BackupService {
     async fn common_points(&self, hubs: &[(Selector, Target)]) -> Result<Vec<RestorePoint>, OperationError> {
         let (mut points, mut selectors) = (Vec::new(), Vec::new());
         for (selector, _) in hubs {
-            selectors.push(Box::pin(self.stores.follow_moves(selector)).await?);
+            selectors.push(Box::pin(self.registers.follow_moves(selector)).await?);
         }
         // An upload can heal an archive with a new snapshot. The second one takes the other hubs past its time.
         if self.flush_all(&selectors).await && selectors.len() > 1 {
             self.flush_all(&selectors).await;
         }
         for selector in &selectors {
-            points.push(self.restore_point(selector).await.map_err(|error| match error {
+            points.push(self.points.restore_point(selector).await.map_err(|error| match error {
                 OperationError::Archive(Error::NoRestorePoint(why))
                     if hubs.len() > 1 && why.contains("--from") =>
                 {
@@ -141,7 +145,7 @@ impl BackupService {
             let at = points.iter().map(|point| point.cut.at).min();
             for (selector, point) in selectors.iter().zip(&mut points) {
                 if selector.at.is_none() {
-                    *point = self.archived_point(&Selector { at, ..selector.clone() }).await?;
+                    *point = self.points.archived_point(&Selector { at, ..selector.clone() }).await?;
                 }
             }
         }
@@ -151,17 +155,19 @@ impl BackupService {
     /// Brings the newest cuts and the previews up to date. Returns false if a hub is lost or down.
     async fn flush_all(&self, selectors: &[Selector]) -> bool {
         let own = selectors.iter().filter(|it| it.from.is_none() && it.archive.is_none());
-        let flushes = own.map(|it| tokio::time::timeout(FLUSH_WAIT, self.flush(&it.hub, Barrier::default())));
+        let flushes =
+            own.map(|it| tokio::time::timeout(FLUSH_WAIT, self.flusher.flush(&it.hub, Barrier::default())));
         join_all(Vec::from_iter(flushes)).await.iter().all(|it| matches!(it, Ok(Ok(_))))
     }
 
-    /// Plans the restore of a cluster.
+    /// Plans the restore of a cluster. `at` is the request's time, parsed.
     pub fn review_cluster<'a>(
         &'a self,
-        request: &'a ClusterRequest,
+        request: &'a ClusterRestoreRequest,
+        at: Option<Timestamp>,
     ) -> BoxFuture<'a, Result<TaskOutput, OperationError>> {
         Box::pin(async move {
-            let plan = self.plan_cluster_restore(request).await?;
+            let plan = self.plan_cluster_restore(request, at).await?;
             let (snapshot, mut shown) = (&plan.snapshot, describe(&plan.hubs));
             if let Some(name) = request.skip.iter().find(|name| {
                 snapshot.hubs.iter().all(|hub| hub.name != **name)
@@ -171,14 +177,19 @@ impl BackupService {
                     "cannot skip {name:?}: the backup has no such task hub; check its name"
                 )));
             }
-            let credentials = if request.with_credentials {
+            let credentials = if request.with_credentials || !snapshot.credentials.is_empty() {
                 "A credential that was revoked after that cluster's last catalog snapshot becomes valid again."
+            } else if request.without_credentials || plan.authentic_at.is_some() {
+                "No credentials are imported."
             } else {
                 "Credentials are not imported; create new ones, or pass --with-credentials."
             };
+            let only_encrypted =
+                "The CA and the audit log come back only in a takeover from an encrypted backup.";
+            shown.warnings.extend(plan.authentic_at.is_none().then(|| only_encrypted.to_owned()));
             shown.warnings.extend(plan.warnings.iter().cloned());
             shown.warnings.extend([credentials, NOT_IN_BACKUP].map(str::to_owned));
-            shown.warnings.extend(request.at.is_none().then(|| LATEST_NOTE.to_owned()));
+            shown.warnings.extend(at.is_none().then(|| LATEST_NOTE.to_owned()));
             shown.cluster = Some(PlannedClusterRestore {
                 id: snapshot.cluster.clone(),
                 saved_at: show_time(snapshot.at.into()),
@@ -189,75 +200,6 @@ impl BackupService {
             Ok(output(shown, Prepared::Cluster(Box::new(plan))))
         })
     }
-
-    /// Starts reviewed restores of hubs. Repeating the call returns the same jobs.
-    ///
-    /// None starts while another lacks its approval, so that the command can be repeated as a whole.
-    pub fn begin_restores<'a>(
-        &'a self,
-        plans: &'a [RestorePlan],
-        discard_later_writes: bool,
-        by: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, OperationError>> {
-        Box::pin(async move {
-            let mut jobs = self.node.catalog().backups().await?.restores;
-            jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
-            let (mut cleared, mut unapproved) = (Vec::new(), Vec::new());
-            for plan in plans.iter().filter(|plan| jobs.iter().all(|job| job.hub.key != plan.job.hub.key)) {
-                if self.lacks_approval(plan, by).await? {
-                    unapproved.push(plan);
-                    continue;
-                }
-                if let Some(baseline) = plan.baseline.as_ref().filter(|_| !discard_later_writes) {
-                    let checked = baseline.check(&self.node, &plan.job.hub.name).await;
-                    checked.map_err(|error| after_starting(&jobs, error))?;
-                }
-                cleared.push(plan);
-            }
-            // The catalog records a request for approval when it refuses a restore.
-            let mut refusal = None;
-            for plan in unapproved {
-                match self.begin_restore(plan, by).await {
-                    Ok(job) => jobs.push(job),
-                    Err(error) => refusal = Some(error),
-                }
-            }
-            if let Some(error) = refusal {
-                return Err(after_starting(&jobs, error));
-            }
-            for plan in cleared {
-                jobs.push(self.begin_restore(plan, by).await.map_err(|error| after_starting(&jobs, error))?);
-            }
-            Ok(jobs)
-        })
-    }
-
-    async fn lacks_approval(&self, plan: &RestorePlan, by: &str) -> Result<bool, OperationError> {
-        if plan.job.replaces == 0 || !self.node.catalog().cluster_settings().await?.needs_approval {
-            return Ok(false);
-        }
-        let (_, on, detail) = plan.job.audit_text();
-        let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
-        Ok(!self.replacement_approvals(by).await?.iter().any(covers))
-    }
-
-    async fn replacement_approvals(&self, by: &str) -> Result<Vec<Approval>, HubError> {
-        let mut approvals = self.node.catalog().approvals().await?;
-        approvals.retain(|it| it.by == by && it.verb == "replace-hub" && self.now() < it.expires.into());
-        Ok(approvals)
-    }
-}
-
-/// Keeps an error from claiming that nothing was changed.
-fn after_starting(jobs: &[RestoreJob], error: OperationError) -> OperationError {
-    if jobs.is_empty() {
-        return error;
-    }
-    let hubs = Vec::from_iter(jobs.iter().map(|job| job.hub.name.as_str())).join(", ");
-    OperationError::Coded(
-        &codes::OUTCOME_UNKNOWN,
-        format!("the restore of {hubs} has started, but the next one failed: {error}"),
-    )
 }
 
 /// The time in an approval whose detail ends with `TIME (relative)`.
@@ -273,7 +215,7 @@ fn output(plan: api::RestorePlan, prepared: Prepared) -> TaskOutput {
     }
 }
 
-fn describe(plans: &[RestorePlan]) -> api::RestorePlan {
+fn describe(plans: &[PreparedRestore]) -> api::RestorePlan {
     let hubs = plans.iter().map(|plan| PlannedRestore {
         hub: plan.job.hub.name.clone(),
         replaces: plan.job.replaces != 0,
@@ -287,7 +229,7 @@ fn describe(plans: &[RestorePlan]) -> api::RestorePlan {
     api::RestorePlan { hubs: hubs.collect(), cluster: None, consistency: consistency(plans), warnings }
 }
 
-fn consistency(plans: &[RestorePlan]) -> Option<String> {
+fn consistency(plans: &[PreparedRestore]) -> Option<String> {
     let cuts = || plans.iter().map(|plan| &plan.point.cut);
     let latest = cuts().map(|cut| cut.at).max().filter(|_| plans.len() > 1)?;
     let spread = cuts().map(|cut| latest.since(cut.at) + cut.retreat).max()?.as_nanos().div_ceil(1_000_000);
@@ -298,8 +240,18 @@ fn consistency(plans: &[RestorePlan]) -> Option<String> {
     ))
 }
 
+pub(super) async fn replacement_approvals(node: &Node, by: &str) -> Result<Vec<Approval>, HubError> {
+    let mut approvals = node.catalog().approvals().await?;
+    approvals.retain(|it| {
+        it.by == by && it.verb == "replace-hub" && node.time().time_of_day() < it.expires.into()
+    });
+    Ok(approvals)
+}
+
 #[cfg(test)]
 mod tests {
+    use engine::catalog::backup::RestoreJob;
+
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::shell_word;
+use api::{ClusterRestoreRequest, shell_word};
 use archive::history::{Cause, Histories, History, Record};
 use archive::objects::{CatalogHub, CatalogSnapshot};
 use archive::{Bucket, Error, FoundCatalog, show_time};
@@ -11,19 +11,21 @@ use engine::time::Timestamp;
 use futures_util::future::try_join;
 use procedures::OperationError;
 
-use super::ClusterRequest;
-
 /// The source of a cluster restore.
-pub(super) struct SourceCluster {
+pub(crate) struct SourceCluster {
+    /// The requested time; by default each hub's newest cut.
+    pub(super) at: Option<Timestamp>,
     /// Its catalog, with the hubs that the histories show for the requested time.
-    pub(super) snapshot: CatalogSnapshot,
+    pub(crate) snapshot: CatalogSnapshot,
     /// All histories of the location, by hub name.
     pub(super) histories: BTreeMap<String, Histories>,
     /// Its hubs of other times, each with the reason.
     pub(super) left_out: Vec<(String, String)>,
     /// Hubs of that time that no intact catalog lists, each with the reason.
-    pub(super) unlisted: Vec<(String, String)>,
+    pub(crate) unlisted: Vec<(String, String)>,
     pub(super) warnings: Vec<String>,
+    /// Whether this is a takeover, and encryption proves that the cluster itself wrote its catalog.
+    pub(super) is_authentic: bool,
 }
 
 /// The histories of a location as of the requested time.
@@ -169,20 +171,21 @@ fn restore_advice(hub: &str, url: &str) -> String {
 
 impl SourceCluster {
     /// `own` is the backup id of the restoring cluster.
-    pub(super) async fn find(
+    pub(crate) async fn find(
         bucket: &Bucket,
         url: &str,
-        request: &ClusterRequest,
+        request: &ClusterRestoreRequest,
+        at: Option<Timestamp>,
         own: &str,
     ) -> Result<Self, OperationError> {
         let (histories, mut clusters) =
             try_join(Histories::load_all(bucket), bucket.catalog_clusters()).await?;
         clusters.remove(own);
         let all = histories.values().flat_map(|it| &it.all).collect();
-        let mut owners = Owners { histories: all, clusters: Vec::from_iter(clusters), at: request.at };
+        let mut owners = Owners { histories: all, clusters: Vec::from_iter(clusters), at };
         owners.skip_corrupt(bucket, request.cluster.as_deref()).await;
         let cluster = choose(bucket, url, owners.candidates(request.cluster.as_deref())).await?;
-        let FoundCatalog { mut snapshot, corrupt } = match bucket.catalog_at(&cluster, request.at).await {
+        let FoundCatalog { mut snapshot, corrupt } = match bucket.catalog_at(&cluster, at).await {
             Err(Error::Corrupt { path, why }) => {
                 let advice = format!(
                     "restore each hub with `outlast hub restore HUB --from {} --as HUB`",
@@ -195,18 +198,17 @@ impl SourceCluster {
         let mut warnings = Vec::from_iter(corrupt.iter().map(|path| {
             format!("Catalog snapshot {path} is corrupt and was skipped. Changes to definitions in it may be missing.")
         }));
-        if request.at.is_some_and(|at| at < Timestamp::from(snapshot.at)) {
+        if at.is_some_and(|at| at < Timestamp::from(snapshot.at)) {
             warnings.push(
                 "No catalog snapshot is as old as that time, so definitions come from the oldest.".to_owned(),
             );
         }
-        if !request.with_credentials {
-            snapshot.credentials.clear();
-        } else if request.at.is_some() {
-            // Going back in time must not undo a revocation.
-            let newest = bucket.catalog_at(&cluster, None).await?.snapshot.credentials;
-            snapshot.credentials.retain(|it| newest.contains(it));
-        }
+        // Going back in time must neither undo a revocation nor lock out a client.
+        let newest =
+            if at.is_some() { bucket.catalog_at(&cluster, None).await?.snapshot } else { snapshot.clone() };
+        let is_authentic = !request.rehearsal && bucket.is_authentic(&newest).await?;
+        let imports = request.with_credentials || is_authentic && !request.without_credentials;
+        snapshot.credentials = if imports { newest.credentials } else { Vec::new() };
         let (mut left_out, mut unlisted) = (owners.correct(&mut snapshot, url), Vec::new());
         for later in owners.without_catalog(&cluster, own) {
             warnings.push(format!(
@@ -228,7 +230,7 @@ impl SourceCluster {
             return Err(OperationError::Coded(&runtime::observe::codes::HUB_SUPERSEDED, why));
         }
         relocate(&mut snapshot, &bucket.archive_ids().await?, url);
-        Ok(Self { snapshot, histories, left_out, unlisted, warnings })
+        Ok(Self { at, snapshot, histories, left_out, unlisted, warnings, is_authentic })
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use archive::{Error, ListPage, Listed, Store};
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
@@ -15,13 +14,11 @@ use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use super::Client;
 use super::errors::{classify, is_absent, is_in_archive_tier};
 use super::limiter::RequestLimiter;
-use super::sas::SasDeleter;
 
 /// Concurrent requests. Log segments are small, so a restore is bound by round trips.
 const REQUESTS_MAX: usize = 256;
 /// The most that S3 deletes in one request.
 const DELETE_BATCH: usize = 1_000;
-const CONCURRENT_DELETES: usize = 32;
 /// The objects of a listing probe, in the order of their creation. A random order is sorted once in 5,040 times.
 const PROBES: [u8; 7] = [3, 6, 0, 5, 1, 4, 2];
 const PROBES_PER_PAGE: usize = 4;
@@ -42,8 +39,6 @@ pub(super) struct Adapter {
     limiter: RequestLimiter,
     /// Set once the store, or a gateway before it, has rejected the method HEAD.
     lacks_head: AtomicBool,
-    /// Replaces batched deletes.
-    pub(super) sas: Option<SasDeleter>,
 }
 
 impl std::fmt::Debug for Adapter {
@@ -63,7 +58,6 @@ impl Adapter {
             prefix,
             limiter: RequestLimiter::new(REQUESTS_MAX, request_timeout),
             lacks_head: AtomicBool::new(false),
-            sas: None,
         }
     }
 
@@ -131,10 +125,7 @@ impl Client for Adapter {
     async fn delete_all(&self) -> Result<(), Error> {
         let mut objects = self.store.list(Some(&self.prefix));
         while let Some(object) = self.request(objects.try_next()).await? {
-            match &self.sas {
-                Some(sas) => self.request(sas.delete(object.location)).await?,
-                None => self.request(self.store.delete(&object.location)).await?,
-            }
+            self.request(self.store.delete(&object.location)).await?;
         }
         Ok(())
     }
@@ -215,14 +206,6 @@ impl Store for Adapter {
     }
 
     async fn delete_many(&self, paths: &[String]) -> Result<(), Error> {
-        if let Some(sas) = &self.sas {
-            for some in paths.chunks(CONCURRENT_DELETES) {
-                let deletes: Vec<_> =
-                    some.iter().map(|path| self.request(sas.delete(self.path(path)))).collect();
-                try_join_all(deletes).await?;
-            }
-            return Ok(());
-        }
         for batch in paths.chunks(DELETE_BATCH) {
             let batch: Vec<_> = batch.iter().map(|path| Ok(self.path(path))).collect();
             let mut outcomes = self.store.delete_stream(stream::iter(batch).boxed());

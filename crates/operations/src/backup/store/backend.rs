@@ -13,7 +13,6 @@ use super::directory::Directory;
 use super::http::Transport;
 use super::location::Backend;
 use super::options::Options;
-use super::sas::SasDeleter;
 use super::{Client, Location, errors};
 
 const ATTEMPTS: usize = 4;
@@ -55,9 +54,6 @@ pub(super) fn build(
         Backend::Google(name) => finish!(GoogleCloudStorageBuilder::new(), with_bucket_name, name),
     };
     let mut adapter = Adapter::new(store, location.prefix.clone(), timeout);
-    if let Backend::Azure(container) = &location.backend {
-        adapter.sas = SasDeleter::new(options, container, timeout);
-    }
     if let Backend::S3(name) = &location.backend
         && let Some(builder) = s3_with_checksums(options)?
     {

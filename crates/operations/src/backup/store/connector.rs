@@ -1,100 +1,66 @@
-//! Opens connections to a store, directly or through an HTTP proxy, with the system's and private CAs.
+//! Turns a store's options into an HTTP client: proxies, private CAs, timeouts and the connection pool.
 
-use std::io;
-use std::net::Ipv4Addr;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use http::{HeaderValue, Uri};
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
-use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use hyper_util::rt::TokioIo;
-use runtime::observe::log::with_causes;
+use base64_simd::STANDARD_NO_PAD;
+use http::HeaderValue;
+use percent_encoding::percent_decode_str;
+use reqwest::{Client, NoProxy, Proxy};
+use runtime::http_client::{self, CONNECT_TIMEOUT, USER_AGENT};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
-use tower_service::Service;
+use url::{Host, Url};
 
 use super::options::Options;
 
-/// Shared among a host's addresses. Without it, a dead address would time out every request.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+/// As many as a restore uses at once.
+const IDLE_CONNECTIONS_MAX: usize = 256;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// Yields the stream over which a request, or its TLS session, runs.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Connector {
-    tcp: HttpConnector,
-    tls: Arc<ClientConfig>,
-    proxies: Arc<Matcher>,
+    tls: ClientConfig,
+    pub(super) proxies: Proxies,
+    user_agent: HeaderValue,
+    connect_timeout: Duration,
+    idle_timeout: Duration,
+    idle_max: usize,
 }
 
 impl Connector {
     pub(super) fn new(options: &Options) -> Result<Self, String> {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(options.duration("CONNECT_TIMEOUT")?.unwrap_or(CONNECT_TIMEOUT)));
-        let tls = ClientConfig::builder_with_provider(runtime::crypto::provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|why| why.to_string())?
-            .with_root_certificates(authorities(options)?)
-            .with_no_client_auth();
-        Ok(Self { tcp, tls: Arc::new(tls), proxies: Arc::new(proxies(options)?) })
+        let idle_max = options.parse("POOL_MAX_IDLE_PER_HOST", "a number", |it| it.parse().ok())?;
+        let user_agent =
+            options.parse("USER_AGENT", "printable text", |it| HeaderValue::from_str(it).ok())?;
+        Ok(Self {
+            tls: http_client::tls(authorities(options)?),
+            proxies: Proxies::new(options)?,
+            user_agent: user_agent.unwrap_or(HeaderValue::from_static(USER_AGENT)),
+            connect_timeout: options.duration("CONNECT_TIMEOUT")?.unwrap_or(CONNECT_TIMEOUT),
+            idle_timeout: options.duration("POOL_IDLE_TIMEOUT")?.unwrap_or(IDLE_TIMEOUT),
+            idle_max: idle_max.unwrap_or(IDLE_CONNECTIONS_MAX),
+        })
     }
 
-    pub(super) fn with_tls(&self) -> HttpsConnector<Self> {
-        HttpsConnector::from((self.clone(), Arc::clone(&self.tls)))
+    /// A client with an empty pool.
+    pub(super) fn client(&self) -> Client {
+        let proxies = self.proxies.clone();
+        let proxy = Proxy::custom(move |target| proxies.select(target).cloned());
+        http_client::with_options(self.tls.clone(), |builder| {
+            builder
+                .proxy(proxy.no_proxy(NoProxy::from_string(&self.proxies.excluded)))
+                .user_agent(self.user_agent.clone())
+                .connect_timeout(self.connect_timeout)
+                .pool_idle_timeout(self.idle_timeout)
+                .pool_max_idle_per_host(self.idle_max)
+        })
     }
-
-    /// A metadata service is never asked through a proxy, which would answer with its own machine's identity.
-    pub(super) fn proxy_for(&self, target: &Uri) -> Option<Intercept> {
-        let host = target.host()?;
-        let is_metadata = host == "metadata.google.internal"
-            || host.starts_with("[fd00:ec2:")
-            || host.parse::<Ipv4Addr>().is_ok_and(|it| it.is_link_local());
-        self.proxies.intercept(target).filter(|_| !is_metadata)
-    }
-
-    /// The `Proxy-Authorization` of a request that is not tunnelled.
-    pub(super) fn authorization(&self, target: &Uri) -> Option<HeaderValue> {
-        self.proxy_for(target).filter(|_| is_plain(target))?.basic_auth().cloned()
-    }
-
-    async fn open(mut self, target: Uri) -> Result<Stream, BoxError> {
-        let Some(proxy) = self.proxy_for(&target) else {
-            let io = MaybeHttpsStream::Http(self.tcp.call(target).await?);
-            return Ok(Stream { io, is_forwarded: false });
-        };
-        let (mut to_proxy, is_forwarded) = (HttpsConnector::from((self.tcp, self.tls)), is_plain(&target));
-        let io = if is_forwarded {
-            to_proxy.call(proxy.uri().clone()).await.map_err(|why| with_causes(&*why))
-        } else {
-            let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
-            if let Some(authorization) = proxy.basic_auth() {
-                tunnel = tunnel.with_auth(authorization.clone());
-            }
-            tunnel.call(target).await.map_err(|why| with_causes(&why))
-        };
-        Ok(Stream { io: io.map_err(|why| format!("proxy {}: {why}", proxy.uri()))?, is_forwarded })
-    }
-}
-
-fn is_plain(target: &Uri) -> bool {
-    target.scheme_str() == Some("http")
 }
 
 fn authorities(options: &Options) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    if options.flag("DISABLE_SYSTEM_CERTIFICATES")? != Some(true) {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
+    let mut roots = match options.flag("DISABLE_SYSTEM_CERTIFICATES")? {
+        Some(true) => RootCertStore::empty(),
+        Some(false) | None => http_client::system_authorities(),
+    };
     for (name, pem) in &options.authorities {
         let certificates = runtime::pem::certificates(pem).map_err(|why| format!("{name}: {why}"))?;
         if roots.add_parsable_certificates(certificates).0 == 0 {
@@ -104,72 +70,51 @@ fn authorities(options: &Options) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-fn proxies(options: &Options) -> Result<Matcher, String> {
-    let excluded = ["PROXY_EXCLUDES", "NO_PROXY"].map(|name| options.get(name).unwrap_or_default()).join(",");
-    // `Matcher` applies the wildcard to names only.
-    if excluded.split(',').any(|it| it.trim() == "*") {
-        return Matcher::builder().build_strict().map_err(|why| why.to_string());
-    }
-    let proxy = |own: &str| {
-        let name = ["PROXY_URL", own].into_iter().find(|it| options.get(it).is_some()).unwrap_or("ALL_PROXY");
-        // `Matcher` would accept a SOCKS proxy, and its error does not name the variable.
-        let url = options.parse(name, "a URL such as http://USER:PASSWORD@HOST:PORT", |text| {
-            let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-            let url = url::Url::parse(&text).ok().filter(|it| matches!(it.scheme(), "http" | "https"))?;
-            (url.path() == "/" && url.as_str().parse::<Uri>().is_ok()).then(|| url.to_string())
-        });
-        url.map(Option::unwrap_or_default)
-    };
-    let rules = Matcher::builder().http(proxy("HTTP_PROXY")?).https(proxy("HTTPS_PROXY")?).no(excluded);
-    rules.build_strict().map_err(|why| why.to_string())
+/// The proxy for each scheme. A URL may hold a password, so this is not `Debug`.
+#[derive(Clone, Default)]
+pub(super) struct Proxies {
+    http: Option<Url>,
+    https: Option<Url>,
+    /// In the format of `NO_PROXY`. The client applies it after [`Self::select`].
+    excluded: String,
 }
 
-impl Service<Uri> for Connector {
-    type Response = Stream;
-    type Error = BoxError;
-    type Future = BoxFuture<'static, Result<Stream, BoxError>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        Poll::Ready(Ok(()))
+impl Proxies {
+    fn new(options: &Options) -> Result<Self, String> {
+        let excluded =
+            ["PROXY_EXCLUDES", "NO_PROXY"].map(|name| options.get(name).unwrap_or_default()).join(",");
+        // The client applies the wildcard to names only.
+        if excluded.split(',').any(|it| it.trim() == "*") {
+            return Ok(Self::default());
+        }
+        let proxy = |own: &str| {
+            let name =
+                ["PROXY_URL", own].into_iter().find(|it| options.get(it).is_some()).unwrap_or("ALL_PROXY");
+            // The client would connect directly if it cannot use the URL.
+            options.parse(name, "a URL such as http://USER:PASSWORD@HOST:PORT", |text| {
+                let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+                let url = Url::parse(&text).ok().filter(|it| matches!(it.scheme(), "http" | "https"))?;
+                (url.path() == "/" && url.as_str().parse::<http::Uri>().is_ok()).then_some(url)
+            })
+        };
+        Ok(Self { http: proxy("HTTP_PROXY")?, https: proxy("HTTPS_PROXY")?, excluded })
     }
 
-    fn call(&mut self, target: Uri) -> Self::Future {
-        Box::pin(self.clone().open(target))
-    }
-}
-
-pub(super) struct Stream {
-    io: MaybeHttpsStream<TokioIo<TcpStream>>,
-    /// A proxy reads the requests, so they must carry absolute URLs.
-    is_forwarded: bool,
-}
-
-impl Connection for Stream {
-    fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_forwarded)
-    }
-}
-
-impl Read for Stream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(cx, buffer)
-    }
-}
-
-impl Write for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, bytes)
+    /// A metadata service is never asked through a proxy, which would answer with its own machine's identity.
+    pub(super) fn select(&self, target: &Url) -> Option<&Url> {
+        let is_metadata = match target.host()? {
+            Host::Domain(name) => name == "metadata.google.internal",
+            Host::Ipv4(address) => address.is_link_local(),
+            Host::Ipv6(address) => address.segments().starts_with(&[0xfd00, 0xec2]),
+        };
+        let proxy = if target.scheme() == "http" { &self.http } else { &self.https };
+        proxy.as_ref().filter(|_| !is_metadata)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
+    /// The `Proxy-Authorization` of requests that are not tunnelled, which an error response may echo.
+    pub(super) fn secret(&self) -> Option<String> {
+        let proxy = self.http.as_ref()?;
+        let pair = format!("{}:{}", proxy.username(), proxy.password()?);
+        Some(STANDARD_NO_PAD.encode_to_string(Vec::from_iter(percent_decode_str(&pair))))
     }
 }

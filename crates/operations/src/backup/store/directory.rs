@@ -19,13 +19,14 @@ use std::time::Duration;
 
 use archive::{Error, FOLDERS, ListPage, Listed, Store};
 use bytes::Bytes;
+use procedures::uploader::wrong_store;
 use runtime::observe::codes;
-use runtime::tasks::propagate_panic;
 use rustix::fs::{self, AtFlags, CWD, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
 use super::Client;
 use super::limiter::RequestLimiter;
+use crate::backup::blocking::on_temporary_thread;
 
 /// Each concurrent request takes a thread.
 const REQUESTS_MAX: usize = 32;
@@ -58,7 +59,7 @@ impl Directory {
         Self { path: path.into(), limiter, is_restricted: AtomicBool::new(false) }
     }
 
-    /// Runs `work` on a blocking thread. `object` is named in errors.
+    /// Runs `work` on a thread of its own. `object` is named in errors.
     async fn request<T: Send + 'static>(
         &self,
         object: &str,
@@ -68,8 +69,8 @@ impl Directory {
         let (path, escaped) = (Arc::clone(&self.path), object_store::path::Path::from(object));
         let shown = self.path.join(object);
         let request = async move {
-            let outcome = tokio::task::spawn_blocking(move || work(&path, escaped.as_ref())).await;
-            propagate_panic(outcome)
+            on_temporary_thread(move || work(&path, escaped.as_ref()))
+                .await
                 .unwrap_or_else(|| Err(io::Error::other("the node is stopping")))
                 .map_err(|error| classify(&shown, &error))
         };
@@ -104,11 +105,7 @@ impl Client for Directory {
             if let Some(store) = path.ancestors().nth(2).filter(|_| !path.exists())
                 && std::fs::read_dir(store)?.next().is_none()
             {
-                return Err(io::Error::other(format!(
-                    "{} is empty; {}",
-                    store.display(),
-                    super::MOUNT_ADVICE
-                )));
+                return Err(io::Error::other(wrong_store(&format!("{} is empty", store.display()))));
             }
             FOLDERS.iter().try_for_each(|it| if_found(std::fs::remove_dir_all(path.join(it))).map(drop))
         })
@@ -173,7 +170,7 @@ impl<'a> Root<'a> {
         match if_found(Self::open_unchecked(path))? {
             Some(root) if root.has(MARKERS[0])? || root.has(MARKERS[1])? => Ok(root),
             Some(_) | None => {
-                Err(io::Error::other(format!("{} holds no backup; {}", path.display(), super::MOUNT_ADVICE)))
+                Err(io::Error::other(wrong_store(&format!("{} holds no backup", path.display()))))
             }
         }
     }
@@ -232,8 +229,11 @@ impl<'a> Root<'a> {
             {
                 // Only a regular file has a size, and one that is listed too small counts as truncated.
                 let is_regular = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
-                let bytes =
-                    if is_regular { stat.st_size.unsigned_abs() } else { archive::writer::PAGE_BYTES as u64 };
+                let bytes = if is_regular {
+                    stat.st_size.unsigned_abs()
+                } else {
+                    archive::objects::PAGE_BYTES as u64
+                };
                 objects.push(Listed { name, bytes });
             }
         }
@@ -269,10 +269,7 @@ impl<'a> Root<'a> {
             && !archive::damage::is_marker_of(object, &descriptor)
         {
             let path = self.path.display();
-            return Err(io::Error::other(format!(
-                "{path} does not hold {descriptor}; {}",
-                super::MOUNT_ADVICE
-            )));
+            return Err(io::Error::other(wrong_store(&format!("{path} does not hold {descriptor}"))));
         }
         let (folder, name) = self.create_parent(object)?;
         let (mut file, staged) = create_staging_file(&folder, name, self.mode - Mode::XUSR - Mode::XGRP)?;
@@ -324,6 +321,9 @@ fn if_found<T>(outcome: Result<T, impl Into<io::Error>>) -> io::Result<Option<T>
 }
 
 fn classify(path: &Path, error: &io::Error) -> Error {
+    if let Some(error) = error.get_ref().and_then(|it| it.downcast_ref::<Error>()) {
+        return error.clone();
+    }
     let text = match error.raw_os_error() {
         Some(_) => format!("{}: {error}", path.display()),
         None => error.to_string(),

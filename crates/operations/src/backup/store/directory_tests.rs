@@ -76,7 +76,7 @@ async fn a_bare_mount_point_fails_every_request_and_stays_empty() {
             store.delete("probes/1").await.err(),
         ] {
             assert!(
-                matches!(&error, Some(Error::Unavailable(why)) if why.contains("holds no backup")),
+                matches!(&error, Some(Error::WrongStore { why, .. }) if why.contains("holds no backup")),
                 "{error:?}"
             );
         }
@@ -91,7 +91,7 @@ async fn a_store_without_the_archive_rejects_its_objects() {
     store.initialize().await.unwrap();
     store.put("archives/a", "descriptor".into()).await.unwrap();
     assert_eq!(store.create("data/a/1/0/log/1", "x".into()).await, Ok(true));
-    assert!(matches!(store.create("data/b/1/0/log/1", "x".into()).await, Err(Error::Unavailable(_))));
+    assert!(matches!(store.create("data/b/1/0/log/1", "x".into()).await, Err(Error::WrongStore { .. })));
     assert!(!mount.0.join("data/b").exists());
 }
 

@@ -233,6 +233,16 @@ impl Encrypted {
         Ok(Some(records.keys.first().unwrap_or(first).clone()))
     }
 
+    async fn decrypt(&self, path: &str, object: Ciphertext<'_>) -> Result<Bytes, Error> {
+        let own = object.key_in(self.own()?);
+        add_keys(&mut self.seen().keys, own.as_slice());
+        let mut key = own.or_else(|| object.key_in(&self.cached()?.keys));
+        if key.is_none() {
+            key = object.key_in(&self.read_records().await?.keys);
+        }
+        object.decrypt(&key.ok_or_else(|| self.lacks(path, &object.key_id))?)
+    }
+
     async fn encrypt(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
         // A location has its key before its first archive, so other clusters never take it for unencrypted.
         if path.starts_with("archives/") && self.own.as_ref().is_ok_and(|it| !it.is_empty()) {
@@ -241,12 +251,7 @@ impl Encrypted {
                 Err(error) => return Err(error),
             }
         }
-        if is_encrypted(path)
-            && let Some(key) = self.key_for(path).await?
-        {
-            return key.encrypt(path, &bytes);
-        }
-        Ok(bytes)
+        if is_encrypted(path) { self.encrypt_field(path, bytes).await } else { Ok(bytes) }
     }
 }
 
@@ -255,14 +260,28 @@ impl Store for Encrypted {
     /// A damaged object is returned as it is, and then fails the checksum like an unencrypted one.
     async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
         let Some(bytes) = self.store.get(path).await? else { return Ok(None) };
-        let Some(object) = Ciphertext::parse(path, &bytes) else { return Ok(Some(bytes.clone())) };
-        let own = object.key_in(self.own()?);
-        add_keys(&mut self.seen().keys, own.as_slice());
-        let mut key = own.or_else(|| object.key_in(&self.cached()?.keys));
-        if key.is_none() {
-            key = object.key_in(&self.read_records().await?.keys);
-        }
-        object.decrypt(&key.ok_or_else(|| self.lacks(path, &object.key_id))?).map(Some)
+        self.decrypt_field(path, bytes).await.map(Some)
+    }
+
+    async fn get_encrypted(&self, path: &str) -> Result<Option<Bytes>, Error> {
+        let bytes = self.store.get(path).await?.unwrap_or_default();
+        let Some(object) = Ciphertext::parse(path, &bytes) else { return Ok(None) };
+        self.decrypt(path, object).await.map(Some)
+    }
+
+    async fn put_encrypted(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
+        let Some(key) = self.key_for(path).await? else { return Ok(()) };
+        self.store.put(path, key.encrypt(path, &bytes)?).await
+    }
+
+    async fn encrypt_field(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        let Some(key) = self.key_for(path).await? else { return Ok(bytes) };
+        key.encrypt(path, &bytes)
+    }
+
+    async fn decrypt_field(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        let Some(object) = Ciphertext::parse(path, &bytes) else { return Ok(bytes.clone()) };
+        self.decrypt(path, object).await
     }
 
     async fn exists(&self, path: &str) -> Result<bool, Error> {

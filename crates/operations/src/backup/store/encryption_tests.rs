@@ -97,7 +97,7 @@ async fn a_node_without_the_key_touches_no_data_and_is_still_fenced() {
 #[tokio::test]
 async fn a_foreign_store_gets_no_key_and_a_damaged_record_is_replaced() {
     let site = Site::new("key-records").await;
-    assert!(matches!(site.write(&site.node(&[1]), "data/a/1/0/head").await, Err(Error::Unavailable(_))));
+    assert!(site.write(&site.node(&[1]), "data/a/1/0/head").await.is_err_and(|it| it.is_unavailable()));
     site.raw.put("archives/a", "".into()).await.unwrap();
     assert_eq!(site.write(&site.node(&[1]), "data/a/pins/p").await, Ok(None));
     assert_eq!(site.node(&[]).current_key().await, Ok(None));

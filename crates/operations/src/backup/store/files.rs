@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use configparser::ini::Ini;
 use platform::Disk;
 use serde_json::Value;
 
@@ -77,7 +78,7 @@ pub(super) fn section_for(text: &str, url: &str) -> String {
 pub(super) fn parse_credentials(text: &str, profile: &str) -> Result<Variables, String> {
     match lines(text).next().and_then(|(_, line)| line.chars().next()) {
         Some('{') => parse_json(text),
-        Some('[') => parse_profile(text, profile)
+        Some('[') => parse_profile(text, profile)?
             .ok_or_else(|| format!("it has no profile [{profile}]; select one with AWS_PROFILE")),
         _ => lines(text).map(parse_assignment).collect(),
     }
@@ -117,20 +118,17 @@ fn parse_json(text: &str) -> Result<Variables, String> {
 }
 
 /// One profile of an AWS `credentials` or `config` file, under the names of the equivalent variables.
-pub(super) fn parse_profile(text: &str, profile: &str) -> Option<Variables> {
-    let is_header = |line: &str| {
-        let name = line.strip_prefix('[').and_then(|it| it.split(']').next());
-        name.is_some_and(|name| name.trim().trim_start_matches("profile ").trim() == profile)
+pub(super) fn parse_profile(text: &str, profile: &str) -> Result<Option<Variables>, String> {
+    let mut parser = Ini::new_cs();
+    // A `#` or `;` can be part of a secret.
+    parser.set_inline_comment_symbols(Some(&[]));
+    let mut sections = parser.read(text.to_owned())?;
+    let section = sections.remove(profile).or_else(|| sections.remove(&format!("profile {profile}")));
+    let variable = |(name, value): (String, Option<String>)| {
+        let name = format!("AWS_{}", name.to_ascii_uppercase().trim_start_matches("AWS_"));
+        Some((name, unquote(&value?).to_owned()))
     };
-    let mut lines = lines(text).map(|(_, line)| line);
-    lines.find(|line| is_header(line))?;
-    let pairs =
-        lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(['=', ':']));
-    let variable = |(name, value): (&str, &str)| {
-        let name = name.trim().to_ascii_uppercase();
-        (format!("AWS_{}", name.trim_start_matches("AWS_")), unquote(value).to_owned())
-    };
-    Some(pairs.map(variable).collect())
+    Ok(section.map(|pairs| pairs.into_iter().filter_map(variable).collect()))
 }
 
 /// The variables that an Azure Storage connection string stands for.

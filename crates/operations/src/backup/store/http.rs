@@ -1,20 +1,18 @@
-//! The HTTP client of `object_store`, on hyper and rustls.
+//! The HTTP client of `object_store`, with bounded responses and without secrets in errors.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::{Builder, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use http::{HeaderValue, StatusCode};
+use http_body_util::BodyExt as _;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use platform::Clock;
 use platform::real::RealClock;
+use reqwest::{Client, RequestBuilder};
+use runtime::http_client;
 use runtime::observe::log::with_causes;
 use runtime::retry::Throttle;
 
@@ -25,22 +23,14 @@ use super::options::Options;
 
 /// Far above the largest object that Outlast writes.
 const BODY_BYTES_MAX: usize = 256 << 20;
-/// As many as a restore uses at once.
-const IDLE_CONNECTIONS_MAX: usize = 256;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-const USER_AGENT: &str = concat!("outlast/", env!("CARGO_PKG_VERSION"));
-
-type Pool = Client<HttpsConnector<Connector>, Full<Bytes>>;
 
 /// Sends each request with one deadline for connecting, sending and reading the whole response.
 #[derive(Clone)]
 pub(super) struct Transport {
-    pool: Arc<Mutex<Pool>>,
-    builder: Builder,
+    pool: Arc<Mutex<Client>>,
     hedger: Arc<Hedger>,
     clock: Arc<dyn Clock>,
-    connector: Connector,
-    user_agent: HeaderValue,
+    connector: Arc<Connector>,
     secrets: Arc<[String]>,
     timeout: Duration,
     /// `object_store` retries by itself, but ignores `Retry-After`.
@@ -56,34 +46,24 @@ impl std::fmt::Debug for Transport {
 impl Transport {
     pub(super) fn new(options: &Options, timeout: Duration) -> Result<Self, String> {
         let connector = Connector::new(options)?;
-        let idle_max = options.parse("POOL_MAX_IDLE_PER_HOST", "a number", |it| it.parse().ok())?;
-        let user_agent =
-            options.parse("USER_AGENT", "printable text", |it| HeaderValue::from_str(it).ok())?;
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(options.duration("POOL_IDLE_TIMEOUT")?.unwrap_or(IDLE_TIMEOUT))
-            .pool_max_idle_per_host(idle_max.unwrap_or(IDLE_CONNECTIONS_MAX));
         Ok(Self {
-            pool: Arc::new(Mutex::new(builder.build(connector.with_tls()))),
-            builder,
+            pool: Arc::new(Mutex::new(connector.client())),
             hedger: Arc::new(Hedger::new()),
             clock: Arc::new(RealClock::new()),
-            connector,
-            user_agent: user_agent.unwrap_or(HeaderValue::from_static(USER_AGENT)),
-            secrets: options.secrets().into(),
+            secrets: options.secrets().into_iter().chain(connector.proxies.secret()).collect(),
+            connector: Arc::new(connector),
             timeout,
             throttle: Throttle::default(),
         })
     }
 
-    fn pool(&self) -> MutexGuard<'_, Pool> {
+    fn pool(&self) -> MutexGuard<'_, Client> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Repeats a late request on a new connection. If that one answers first, the idle ones may be dead too.
     async fn hedge(&self, request: HttpRequest) -> Option<HttpResponse> {
-        let pool: Pool = self.builder.build(self.connector.with_tls());
+        let pool = self.connector.client();
         let response = self.exchange(&pool, request).await.ok()?;
         let status = response.status();
         // Any other failure may be caused by the first request, which can still succeed.
@@ -95,26 +75,22 @@ impl Transport {
         })
     }
 
-    async fn exchange(&self, pool: &Pool, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn exchange(&self, pool: &Client, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let resumed = self.throttle.wait(self.timeout).await;
         resumed.map_err(|why| HttpError::new_boxed(HttpErrorKind::Connect, why.into()))?;
-        let (mut head, body) = request.into_parts();
-        head.headers.entry(header::USER_AGENT).or_insert_with(|| self.user_agent.clone());
-        if let Some(authorization) = self.connector.authorization(&head.uri) {
-            head.headers.insert(header::PROXY_AUTHORIZATION, authorization);
-        }
+        let (head, body) = request.into_parts();
         let mut secrets = errors::secrets_of(&head);
-        let request = http::Request::from_parts(head, Full::new(body.collect().await?.to_bytes()));
-        let sent_at = self.clock.monotonic();
-        let response = pool.request(request).await.map_err(|error| {
+        let failed = |error: reqwest::Error| {
             let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
             HttpError::new_boxed(kind, with_causes(&error).into())
-        })?;
-        let (head, body) = response.into_parts();
+        };
+        let request = http::Request::from_parts(head, body.collect().await?.to_bytes());
+        let request = RequestBuilder::from_parts(pool.clone(), request.try_into().map_err(failed)?);
+        let sent_at = self.clock.monotonic();
+        let (head, body) = http_client::send(request).await.map_err(failed)?;
         self.throttle.record(&head);
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-        let mut body =
-            body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?.to_bytes();
+        let body = http_client::read(body, BODY_BYTES_MAX).await;
+        let mut body = body.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?.to_bytes();
         self.hedger.record(self.clock.monotonic().saturating_sub(sent_at));
         if !head.status.is_success() {
             // `object_store` puts the body into its errors and logs. Azure names the error of a HEAD in a header.

@@ -19,7 +19,6 @@ mod location;
 mod options;
 #[cfg(test)]
 mod options_tests;
-mod sas;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,7 +27,6 @@ use archive::{Error, Store};
 use platform::Disk;
 use platform::real::RealClock;
 use procedures::OperationError;
-use procedures::uploader::MOUNT_ADVICE;
 use runtime::config;
 use runtime::observe::codes;
 

@@ -45,7 +45,7 @@ const REQUIRES: [(&str, &str); 9] = [
 const AWS_IDENTITIES: &str = "AWS_ACCESS_KEY_ID AWS_WEB_IDENTITY_TOKEN_FILE AWS_CONTAINER_CREDENTIALS_RELATIVE_URI \
     AWS_CONTAINER_CREDENTIALS_FULL_URI";
 const AWS_KEYS: &str = "AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN";
-pub(super) const AZURE_SECRETS: &str = "AZURE_STORAGE_ACCOUNT_KEY AZURE_STORAGE_SAS_KEY AZURE_STORAGE_TOKEN \
+const AZURE_SECRETS: &str = "AZURE_STORAGE_ACCOUNT_KEY AZURE_STORAGE_SAS_KEY AZURE_STORAGE_TOKEN \
     AZURE_STORAGE_CLIENT_SECRET AZURE_FEDERATED_TOKEN_FILE";
 const GOOGLE_SECRETS: &str =
     "GOOGLE_SERVICE_ACCOUNT GOOGLE_SERVICE_ACCOUNT_KEY GOOGLE_APPLICATION_CREDENTIALS GOOGLE_BEARER_TOKEN";
@@ -211,9 +211,10 @@ impl Options {
         {
             let path = self.get(variable).map_or_else(|| format!("{home}/.aws/{file}"), str::to_owned);
             let path = path.strip_prefix("~/").map_or_else(|| path.clone(), |rest| format!("{home}/{rest}"));
-            searched.push(match files::read_text(disk, Path::new(&path)) {
-                Ok(text) => {
-                    profile.extend(files::parse_profile(&text, &name).unwrap_or_default());
+            let text = files::read_text(disk, Path::new(&path)).map_err(|why| why.to_string());
+            searched.push(match text.and_then(|text| files::parse_profile(&text, &name)) {
+                Ok(found) => {
+                    profile.extend(found.unwrap_or_default());
                     path
                 }
                 Err(why) => format!("{path} ({why})"),
@@ -323,7 +324,7 @@ impl Options {
     }
 
     pub(super) fn duration(&self, name: &str) -> Result<Option<std::time::Duration>, String> {
-        self.parse(name, "a duration such as 30s", |it| runtime::values::duration::parse_or_seconds(it).ok())
+        self.parse(name, "a duration such as 30s", |it| api::duration::parse_or_seconds(it).ok())
     }
 
     /// The values that no message may contain.

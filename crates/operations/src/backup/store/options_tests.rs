@@ -1,8 +1,10 @@
-//! Credentials as tools write them, their precedence, and refusals. Nothing here opens a connection.
+//! Credentials as tools write them, their precedence, and refusals. Connections go only to loopback.
 
 #![expect(clippy::disallowed_methods, reason = "the tests write real files")]
 
 use platform::real::RealDisk;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpListener;
 
 use super::connector::Connector;
 use super::directory_tests::MountPoint;
@@ -120,15 +122,41 @@ fn proxy_rules_are_chosen_by_scheme_and_host() {
     let environment =
         "HTTP_PROXY=u:p@plain.example:1 ALL_PROXY=http://all.example AWS_DISABLE_SYSTEM_CERTIFICATES=1";
     for (file, target, expected) in [
-        ("", "http://s.example", Some("http://plain.example:1/")),
+        ("", "http://s.example", Some("http://u:p@plain.example:1/")),
         ("", "https://s.example", Some("http://all.example/")),
         ("AWS_PROXY_URL=https://own.example", "http://s.example", Some("https://own.example/")),
-        ("NO_PROXY=localhost, .example", "https://s.example", None),
-        ("AWS_PROXY_EXCLUDES=127.0.0.0/8", "https://127.0.0.1", None),
         ("no_proxy=*", "https://127.0.0.1", None),
     ] {
         let connector = Connector::new(&load("AWS_", environment, file).unwrap()).unwrap();
-        let proxy = connector.proxy_for(&target.parse().unwrap()).map(|it| it.uri().to_string());
+        let proxy = connector.proxies.select(&target.parse().unwrap()).map(ToString::to_string);
         assert_eq!(proxy.as_deref(), expected, "{file} {target}");
+    }
+}
+
+#[tokio::test]
+async fn an_excluded_store_is_reached_directly() {
+    let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
+    for (file, is_proxied) in [
+        ("NO_PROXY=.example", true),
+        ("NO_PROXY=.example, 127.0.0.1", false),
+        ("AWS_PROXY_EXCLUDES=127.0.0.0/8", false),
+    ] {
+        let (store, proxy) = (listen().await, listen().await);
+        let environment = format!(
+            "HTTP_PROXY=ops:p%40ss@{} AWS_DISABLE_SYSTEM_CERTIFICATES=1",
+            proxy.local_addr().unwrap()
+        );
+        let connector = Connector::new(&load("AWS_", &environment, file).unwrap()).unwrap();
+        let _request =
+            tokio::spawn(connector.client().get(format!("http://{}/", store.local_addr().unwrap())).send());
+        let (mut stream, reached_proxy) = tokio::select! {
+            biased;
+            accepted = store.accept() => (accepted.unwrap().0, false),
+            accepted = proxy.accept() => (accepted.unwrap().0, true),
+        };
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") && stream.read_buf(&mut head).await.unwrap() > 0 {}
+        let has_password = String::from_utf8(head).unwrap().contains(&connector.proxies.secret().unwrap());
+        assert_eq!([reached_proxy, has_password], [is_proxied; 2], "{file}");
     }
 }

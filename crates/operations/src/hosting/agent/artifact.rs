@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::catalog::services::Artifact;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use runtime::auth::PROBE_HEADER;
 use runtime::config::{Hosting, Value};
+use runtime::http_client::{self, BodyError};
 use runtime::observe::log::with_causes;
 use runtime::retry::Throttle;
-use runtime::webhook::post;
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
@@ -140,16 +139,15 @@ fn read_file(url: &Url, bytes_max: usize) -> io::Result<Bytes> {
 async fn download(mut url: Url, settings: &Hosting) -> Result<Bytes, String> {
     let bytes_max = settings.artifact_bytes_max;
     for _ in 0..=REDIRECTS_MAX {
-        let request =
-            http::Request::get(url.as_str()).header(PROBE_HEADER, "1").header("user-agent", "outlast");
-        let request = request.body(Full::default()).map_err(|it| it.to_string())?;
-        let client = post::connect(url.scheme() == "https", 0);
-        let (head, body) = client.request(request).await.map_err(|it| with_causes(&it))?.into_parts();
+        let client = http_client::new(http_client::authorities(url.scheme() == "https"));
+        let request = client.get(url.clone()).header(PROBE_HEADER, "1");
+        let (head, body) = http_client::send(request).await.map_err(|it| with_causes(&it))?;
         if head.status.is_success() {
-            let body = Limited::new(body, bytes_max).collect().await;
-            return body.map(|it| it.to_bytes()).map_err(|it| {
-                if it.is::<LengthLimitError>() { too_large(bytes_max) } else { it.to_string() }
-            });
+            return match http_client::read(body, bytes_max).await {
+                Ok(body) => Ok(body.to_bytes()),
+                Err(BodyError::TooLarge) => Err(too_large(bytes_max)),
+                Err(BodyError::Interrupted(why)) => Err(why),
+            };
         }
         // The supervisor retries a failed download, so the pause that the server asks for passes here.
         let throttle = Throttle::default();

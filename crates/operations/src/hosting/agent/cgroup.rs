@@ -9,8 +9,6 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::memory::field;
-
 const MOUNT: &str = "/sys/fs/cgroup";
 const NODE: &str = "node";
 
@@ -85,7 +83,9 @@ impl Cgroup {
     /// Whether the kernel killed a process because of this cgroup's limit.
     pub(super) fn hit_limit(&self) -> bool {
         let events = read(&self.0, "memory.events");
-        field(&events, "oom") > Some(0) && field(&events, "oom_kill") > Some(0)
+        let has_happened =
+            |name| events.lines().filter_map(|it| it.split_once(' ')).any(|it| it.0 == name && it.1 != "0");
+        has_happened("oom") && has_happened("oom_kill")
     }
 
     /// Kills its processes. False if the cgroup remains, because some have yet to end.

@@ -67,7 +67,7 @@ impl<'a> WorkerWatch<'a> {
             }
             let now = clock.monotonic();
             let is_local = owned.iter().filter_map(Weak::upgrade).any(|it| it.has_stream());
-            if !is_local && now >= ask_at && self.agent.node.service_hosts().len() > 1 {
+            if !is_local && now >= ask_at && self.agent.node.layouts().service_hosts().len() > 1 {
                 let find = move || Processes::inspect(pid, listener).outgoing(&SocketTable::read());
                 let sockets = tokio::task::spawn_blocking(find).await.unwrap_or_default();
                 is_remote =

@@ -12,7 +12,7 @@ use partition::clock::timestamp;
 
 use super::shim::Launch;
 use super::workspace::{Workspace, service_user};
-use super::{Agent, artifact, secrets};
+use super::{Agent, artifact};
 use crate::hosting::resources;
 
 /// The node's other variables may hold its secrets.
@@ -108,8 +108,9 @@ pub(super) async fn prepare(
         all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     environment.extend(definition.environment.clone());
     for (name, file) in &definition.secrets {
-        let value =
-            tokio::task::block_in_place(|| secrets::read(config.hosting.secrets_dir.as_deref(), file));
+        let value = tokio::task::block_in_place(|| {
+            runtime::secret_file::read(config.hosting.secrets_dir.as_deref(), file)
+        });
         let value =
             value.map_err(|why| format!("cannot read {name} from {file:?} in hosting.secrets_dir: {why}"))?;
         environment.insert(name.clone(), value);
@@ -158,7 +159,7 @@ fn choose_port(definition: &Definition) -> std::io::Result<u16> {
 
 fn name_and_host(agent: &Agent) -> (String, String) {
     let node = &agent.node;
-    let view = node.service_hosts().into_iter().find(|it| it.id == node.gateway().me());
+    let view = node.layouts().service_hosts().into_iter().find(|it| it.id == node.gateway().me());
     let (name, address) = view.map(|it| (it.name, it.address)).unwrap_or_default();
     let host = match node.config().hosting.hostname.as_str() {
         "" => address.rsplit_once(':').map_or("127.0.0.1", |(host, _)| host),
@@ -176,7 +177,7 @@ fn issue_credential(agent: &Agent, service: &str, definition: &Definition) -> (S
         secret_hash: token_hash(&token).to_vec().into(),
         roles: vec![Role::Worker, Role::Client],
         hubs: vec![definition.hub.clone()],
-        created: timestamp(agent.node.clock().wall()),
+        created: timestamp(agent.node.time().clock().wall()),
         expires: None,
         app: if definition.app.is_empty() { service.to_owned() } else { definition.app.clone() },
         oidc_grants: Vec::new(),

@@ -15,7 +15,7 @@ use super::connecting::Worker;
 
 /// What should run. Every notification stops the lane's process.
 #[derive(Debug, Default)]
-pub(super) struct Desired {
+pub(super) struct DesiredState {
     pub(super) version: Option<ServiceVersion>,
     pub(super) stop: StopMode,
     /// It may run beside the process of the other lane.
@@ -24,7 +24,7 @@ pub(super) struct Desired {
 
 #[derive(Debug, Default)]
 pub(super) struct Lane {
-    pub(super) desired: watch::Sender<Desired>,
+    pub(super) desired: watch::Sender<DesiredState>,
     /// `None` while nothing is assigned or running.
     status: watch::Sender<Option<ServiceInstance>>,
     /// Of the latest process.
@@ -72,7 +72,7 @@ impl Lane {
         if self.version().as_ref() != version {
             self.mark_stopping();
             self.needs_worker.store(false, Ordering::SeqCst);
-            self.desired.send_replace(Desired {
+            self.desired.send_replace(DesiredState {
                 version: version.cloned(),
                 stop: StopMode::Graceful,
                 overlaps,

@@ -12,7 +12,6 @@ mod memory;
 pub(super) mod output;
 mod probe;
 mod process;
-mod secrets;
 pub mod shim;
 pub(super) mod sockets;
 mod supervisor;

@@ -4,10 +4,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use engine::catalog::services::Probe;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http::response::Parts;
 use runtime::auth::PROBE_HEADER;
+use runtime::http_client;
 use runtime::observe::log::with_causes;
-use runtime::webhook::post;
+use rustls::RootCertStore;
 use tokio::net::TcpStream;
 
 use super::environment::Prepared;
@@ -38,12 +39,11 @@ pub(super) async fn run(probe: &Probe, instance: &Prepared) -> Result<(), String
 }
 
 async fn get(port: u16, path: &str) -> Result<(), String> {
-    let request = http::Request::get(format!("http://127.0.0.1:{port}{path}")).header(PROBE_HEADER, "1");
-    let request = request.body(Full::default()).map_err(|error| error.to_string())?;
-    let response = post::connect(false, 0).request(request).await.map_err(|error| with_causes(&error))?;
-    let status = response.status();
+    let request = http_client::new(RootCertStore::empty()).get(format!("http://127.0.0.1:{port}{path}"));
+    let response = http_client::send(request.header(PROBE_HEADER, "1")).await;
+    let (Parts { status, .. }, body) = response.map_err(|error| with_causes(&error))?;
     // Closing earlier would make many servers log a broken pipe.
-    drop(Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await);
+    drop(http_client::read(body, BODY_BYTES_MAX).await);
     if status.is_success() || status.is_redirection() { Ok(()) } else { Err(format!("status {status}")) }
 }
 

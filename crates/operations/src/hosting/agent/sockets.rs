@@ -9,7 +9,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use node::worker_connections::WorkerConnection;
-use platform::real::{TcpSocket, TcpState, tcp_sockets};
+use platform::real::tcp_sockets;
+use procfs_core::net::{TcpNetEntry, TcpState};
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, tree};
@@ -46,10 +47,15 @@ impl SocketTable {
     pub(super) fn read() -> Self {
         let all = Vec::from_iter(tcp_sockets());
         let in_state = |state| all.iter().filter(move |it| it.state == state);
-        let listening: BTreeSet<u16> = in_state(TcpState::Listening).map(|it| it.local.port()).collect();
-        let outgoing = in_state(TcpState::Established).filter(|it| !listening.contains(&it.local.port()));
-        let entry = |it: &TcpSocket| {
-            (Socket { local: it.local, remote: it.remote }, it.user, format!("socket:[{}]", it.inode))
+        let listening: BTreeSet<u16> = in_state(TcpState::Listen).map(|it| it.local_address.port()).collect();
+        let outgoing =
+            in_state(TcpState::Established).filter(|it| !listening.contains(&it.local_address.port()));
+        let entry = |it: &TcpNetEntry| {
+            (
+                Socket { local: it.local_address, remote: it.remote_address },
+                it.uid,
+                format!("socket:[{}]", it.inode),
+            )
         };
         Self(outgoing.map(entry).collect())
     }

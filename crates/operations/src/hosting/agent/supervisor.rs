@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use super::connecting::{Worker, WorkerWatch};
 use super::environment::{self, Prepared};
 use super::failures::Failures;
-use super::lanes::{Desired, Lanes};
+use super::lanes::{DesiredState, Lanes};
 use super::log_file::LogFile;
 use super::output::Output;
 use super::process::Process;
@@ -60,7 +60,7 @@ impl Instance {
         let output = Arc::new(Output::new(
             service,
             Arc::clone(node.metrics()),
-            node.clock().wall(),
+            node.time().clock().wall(),
             Some(Arc::clone(&log)),
         ));
         Self { service: service.to_owned(), lanes: Lanes::default(), output, log, failures: Mutex::default() }
@@ -71,7 +71,7 @@ impl Instance {
     }
 
     fn note(&self, node: &Node, text: &str) {
-        self.output.note(&format!("{} {text}", rfc3339::since_1970(node.clock().wall())));
+        self.output.note(&format!("{} {text}", rfc3339::since_1970(node.time().clock().wall())));
     }
 
     fn publish(&self, node: &Node, lane: usize, status: Option<ServiceInstance>) {
@@ -149,7 +149,7 @@ struct Supervisor<'a> {
 
 impl Supervisor<'_> {
     /// Returns once the version is no longer desired and its process has ended.
-    async fn keep_running(&mut self, version: &ServiceVersion, desired: &mut watch::Receiver<Desired>) {
+    async fn keep_running(&mut self, version: &ServiceVersion, desired: &mut watch::Receiver<DesiredState>) {
         while desired.borrow_and_update().version.as_ref() == Some(version) {
             self.publish(State::Pending);
             let outcome = self.run_once(version, desired).await;
@@ -176,7 +176,7 @@ impl Supervisor<'_> {
     async fn run_once(
         &mut self,
         version: &ServiceVersion,
-        desired: &mut watch::Receiver<Desired>,
+        desired: &mut watch::Receiver<DesiredState>,
     ) -> Result<(), String> {
         let (agent, instance) = (self.agent, self.instance);
         let prepared = tokio::select! {
@@ -193,7 +193,7 @@ impl Supervisor<'_> {
         let mut process = started.inspect_err(|why| self.note(why))?;
         self.status.pid = Some(process.pid());
         self.status.address = Some(prepared.address.clone());
-        self.status.started_at = Some(rfc3339::since_1970(agent.node.clock().wall()));
+        self.status.started_at = Some(rfc3339::since_1970(agent.node.time().clock().wall()));
         self.publish(State::Starting);
         let sampling = sample_memory(&agent.node, &instance.service, process.shim());
         let connecting = workers.run(&instance.service, &version.definition, process.pid(), |state| {

@@ -6,44 +6,43 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
 
 use super::cgroup::Cgroup;
 
-/// A file of a process, or nothing if the process has ended.
-pub(super) fn read(pid: Pid, file: &str) -> String {
-    let bytes = fs::read(format!("/proc/{}/{file}", pid.as_raw_nonzero())).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
+/// Parses a file of a process. `None` if the process has ended.
+pub(super) fn read<T: FromRead>(pid: Pid, file: &str) -> Option<T> {
+    let bytes = fs::read(format!("/proc/{}/{file}", pid.as_raw_nonzero())).ok()?;
+    // The parser needs UTF-8, and the kernel may cut a process's name inside a character.
+    T::from_read(String::from_utf8_lossy(&bytes).as_bytes()).ok()
 }
 
-/// A field of `stat` after the name, numbered as in proc(5).
-fn stat(pid: Pid, field: usize) -> Option<String> {
-    read(pid, "stat").rsplit_once(") ")?.1.split(' ').nth(field - 3).map(str::to_owned)
+fn stat(pid: Pid) -> Option<Stat> {
+    read(pid, "stat")
 }
 
 pub(super) fn parse_pid(text: &str) -> Option<Pid> {
     Pid::from_raw(text.parse::<i32>().ok().filter(|it| *it > 0)?)
 }
 
-fn ids_in(directory: &str) -> Vec<Pid> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.filter_map(|it| parse_pid(it.file_name().to_str()?)).collect()
-}
-
 /// Empty on systems without `/proc`.
-pub(super) fn children(parent: Pid) -> Vec<Pid> {
-    let id = parent.as_raw_nonzero().to_string();
+pub(super) fn children(pid: Pid) -> Vec<Pid> {
     if !Path::new("/proc/thread-self/children").exists() {
-        return ids_in("/proc").into_iter().filter(|it| stat(*it, 4).as_ref() == Some(&id)).collect();
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let all = entries.filter_map(|it| parse_pid(it.file_name().to_str()?));
+        return all.filter(|it| parent(*it) == Some(pid)).collect();
     }
-    let of_thread = |thread: Pid| read(parent, &format!("task/{}/children", thread.as_raw_nonzero()));
-    let listed: String = ids_in(&format!("/proc/{id}/task")).into_iter().map(of_thread).collect();
+    let threads =
+        fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).into_iter().flatten().flatten();
+    let listed: String = threads.flat_map(|it| fs::read_to_string(it.path().join("children"))).collect();
     listed.split_whitespace().filter_map(parse_pid).collect()
 }
 
 pub(super) fn parent(pid: Pid) -> Option<Pid> {
-    parse_pid(&stat(pid, 4)?)
+    Pid::from_raw(stat(pid)?.ppid.max(0))
 }
 
 pub(super) fn descendants(root: Pid) -> Vec<Pid> {
@@ -69,7 +68,7 @@ struct Identity(i32, String);
 
 impl Identity {
     fn of(pid: Pid) -> Option<Self> {
-        Some(Self(pid.as_raw_nonzero().get(), stat(pid, 22)?))
+        Some(Self(pid.as_raw_nonzero().get(), stat(pid)?.starttime.to_string()))
     }
 
     fn find(&self) -> Option<Pid> {
@@ -119,7 +118,7 @@ pub(super) fn kill_orphans(directory: &Path) {
             continue;
         };
         if record.boot == boot_id() {
-            if record.shim.and_then(|it| stat(it.find()?, 3)).is_some_and(|state| state != "Z") {
+            if record.shim.and_then(|it| stat(it.find()?)).is_some_and(|it| it.state != 'Z') {
                 continue;
             }
             // A stopped process cannot fork, and its children keep their parent.

@@ -92,7 +92,7 @@ pub(crate) struct WorkReport {
 }
 
 #[derive(Debug, Default)]
-struct Tracked {
+struct TrackedConnection {
     connection: Arc<WorkerConnection>,
     owner: Owner,
     /// Another service has claimed it.
@@ -103,7 +103,7 @@ struct Tracked {
     earlier: WorkCounts,
 }
 
-impl Tracked {
+impl TrackedConnection {
     fn attribute(&mut self, query: &WorkQuery, claims: &[&Claim]) {
         if matches!(self.owner, Owner::Instance { .. }) {
             return;
@@ -170,7 +170,7 @@ pub(super) struct Window {
     upgrade: u32,
     attempt: String,
     /// By the address of the connection's allocation. Includes closed connections, whose work still counts.
-    tracked: BTreeMap<usize, Tracked>,
+    tracked: BTreeMap<usize, TrackedConnection>,
     inherited: BTreeSet<u64>,
 }
 
@@ -197,7 +197,11 @@ impl Window {
             // This node may have missed the queries before the first batch.
             let predates_upgrade = self.attempt.is_empty() && !connection.is_recording();
             let streams = predates_upgrade.then(|| (connection.streams_opened(), connection.has_stream()));
-            self.tracked.entry(key).or_insert_with(|| Tracked { connection, streams, ..Tracked::default() });
+            self.tracked.entry(key).or_insert_with(|| TrackedConnection {
+                connection,
+                streams,
+                ..TrackedConnection::default()
+            });
         }
         if self.attempt != query.attempt {
             self.begin_attempt(&query.attempt);
@@ -273,7 +277,7 @@ impl Agent {
         if query.attempt.is_empty() {
             return Window::default().report(self, query);
         }
-        let hub = self.node.open_hub_list().into_iter().find(|it| it.name() == query.hub);
+        let hub = self.node.hub_registry().list().into_iter().find(|it| it.name() == query.hub);
         let queues = hub.map(|it| it.dispatch().queues()).unwrap_or_default();
         let waiting = queues.into_iter().filter(|it| it.waiting > 0).take(QUEUES_MAX).collect();
         WorkReport { waiting, ..self.window().report(self, query) }

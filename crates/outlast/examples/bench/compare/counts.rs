@@ -16,6 +16,8 @@ pub(super) struct Counts {
     pub(super) frames: f64,
     pub(super) peer_bytes: f64,
     pub(super) wal_bytes: f64,
+    pub(super) table_bytes: f64,
+    pub(super) worker_bytes: f64,
 }
 
 impl Counts {
@@ -38,6 +40,8 @@ impl Counts {
             frames: counter("outlast_peer_frames_sent_total"),
             peer_bytes: counter("outlast_peer_sent_bytes_total"),
             wal_bytes: counter("outlast_log_written_bytes_total"),
+            table_bytes: counter("outlast_table_written_bytes_total"),
+            worker_bytes: counter("outlast_work_items_sent_bytes_total"),
         })
     }
 
@@ -52,6 +56,8 @@ impl Counts {
             frames: (after.frames - before.frames) / divisor,
             peer_bytes: (after.peer_bytes - before.peer_bytes) / divisor,
             wal_bytes: (after.wal_bytes - before.wal_bytes) / divisor,
+            table_bytes: (after.table_bytes - before.table_bytes) / divisor,
+            worker_bytes: (after.worker_bytes - before.worker_bytes) / divisor,
         });
         nodes.collect()
     }

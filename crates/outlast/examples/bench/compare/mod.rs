@@ -11,6 +11,8 @@ mod outlast;
 mod python;
 mod report;
 mod restate;
+#[expect(unreachable_pub, reason = "the file is also the library of Restate's handler")]
+mod results;
 mod rounds;
 mod sizing;
 mod system;
@@ -21,6 +23,7 @@ use anyhow::Result;
 
 use self::load::Load;
 use self::outlast::Builds;
+use self::results::{PAYLOADS, Payload};
 use self::rounds::Rounds;
 use self::system::System;
 
@@ -35,6 +38,9 @@ pub(crate) enum Comparison {
             default_value = "stock,restate,batched,python,temporal,stock3,restate3,batched3,backup3,roles"
         )]
         only: Vec<System>,
+        /// Results of each step; python and temporal run only with tiny
+        #[arg(long, value_delimiter = ',', default_value = "tiny,2k,20k,2k-random,20k-random", value_parser = payload)]
+        payloads: Vec<Payload>,
         #[command(flatten)]
         rounds: Rounds,
     },
@@ -67,13 +73,18 @@ pub(crate) enum Comparison {
     Worker { protocol: System, addresses: Vec<String> },
 }
 
+fn payload(name: &str) -> Result<Payload, String> {
+    let found = PAYLOADS.into_iter().find(|payload| payload.name == name);
+    found.ok_or_else(|| format!("choose from {}", PAYLOADS.map(|payload| payload.name).join(", ")))
+}
+
 impl Comparison {
     pub(crate) async fn run(self) -> Result<()> {
         match self {
-            Self::Peers { only, rounds } => rounds.run(&only, None).await,
+            Self::Peers { only, payloads, rounds } => rounds.run(&only, &payloads, None).await,
             Self::Python { rate, rounds } => {
                 let paced = Load::FixedRate { per_second: rate, seconds: rounds.seconds };
-                rounds.run(&[System::Python], Some(paced)).await
+                rounds.run(&[System::Python], &PAYLOADS[..1], Some(paced)).await
             }
             Self::Instructions(options) => instructions::run(&options).await,
             Self::Tables { sequences, builds } => tables::run(&builds, sequences).await,

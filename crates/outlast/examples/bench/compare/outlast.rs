@@ -4,12 +4,13 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use outlast_sdk::{ActivityContext, Client, Context, Failure, Status, Worker, activity, orchestration};
+use serde_json::value::RawValue;
 
 use super::child::Child;
 use super::endurance::payload::{relay, rotate};
 use super::load::{Caller, STEPS, TIMEOUT};
-use super::python;
 use super::system::{Application, Driver, System};
+use super::{python, results};
 use crate::cluster::{Launch, Layout};
 use crate::process::{Server, binary};
 use crate::workloads::backup::Backup;
@@ -103,14 +104,15 @@ impl Drop for Nodes {
 async fn sequence(ctx: Context, first: u32) -> Result<String, Failure> {
     let mut greetings = String::new();
     for number in first..first + STEPS {
-        greetings.push_str(&ctx.call(greet, number.to_string()).await?);
+        let result = ctx.call(greet, number.to_string()).await?;
+        greetings.push_str(results::greeting(&result));
     }
     Ok(greetings)
 }
 
 #[activity]
-async fn greet(_: ActivityContext, name: String) -> Result<String, Failure> {
-    Ok(format!("Hello {name}!"))
+async fn greet(_: ActivityContext, name: String) -> Result<Box<RawValue>, Failure> {
+    Ok(results::result(&name)?)
 }
 
 impl Caller for Client {

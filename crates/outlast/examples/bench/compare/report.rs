@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::counts::Counts;
 use super::load::Load;
+use super::results::Payload;
 use super::system::{Sample, System};
 use crate::cluster::Layout;
 
@@ -14,8 +15,16 @@ pub(super) struct Series {
     pub(super) label: String,
     pub(super) build: String,
     pub(super) system: System,
+    pub(super) payload: Payload,
     pub(super) load: Load,
     pub(super) samples: BTreeMap<u32, Sample>,
+}
+
+impl Series {
+    /// What two series must share to be compared.
+    pub(super) fn case(&self) -> String {
+        format!("{}, {}", self.payload.name, self.load)
+    }
 }
 
 type Column<T> = (&'static str, fn(&T) -> f64);
@@ -43,6 +52,12 @@ const BY_ROLE: [Column<Counts>; 6] = [
     ("Wake-ups", |node| node.wake_ups),
     ("Context switches", |node| node.switches),
 ];
+const BYTES: [Column<Counts>; 4] = [
+    ("Logged", |node| node.wal_bytes),
+    ("Written to tables", |node| node.table_bytes),
+    ("Sent to other nodes", |node| node.peer_bytes),
+    ("Sent to the worker", |node| node.worker_bytes),
+];
 /// The ratios that have targets for three nodes: dividend, divisor, sequences in flight and measure.
 const REPLICATION: [(System, System, u32, Column<Sample>); 5] = [
     (System::Stock3, System::Restate3, 512, EFFICIENCY),
@@ -64,19 +79,34 @@ pub(super) fn print(all: &[Series]) {
     let rows = all.iter().map(|series| {
         let ranges = COMPARED.map(|(_, value)| with_range(series.samples.values().map(value).collect()));
         let details = DETAILS.map(|(_, value)| median(series.samples.values().map(value).collect()));
-        format!("{} | {} | {} | {}", series.label, series.load, ranges.join(" | "), details.join(" | "))
+        format!("{} | {} | {} | {}", series.label, series.case(), ranges.join(" | "), details.join(" | "))
     });
     let title = "Medians (ranges). Times are in ms. CPU and counts are per sequence, summed over the nodes.";
     print_table(title, &[&compared[..], &DETAILS.map(|(name, _)| name)[..]].concat(), rows);
+    print_bytes(all);
     print_roles(all);
 
     let pairs = pairs(all);
     let rows = pairs.iter().map(|(ours, theirs)| {
         let ratios = COMPARED.map(|(_, value)| ratio(ours, theirs, value));
-        format!("{} / {} | {} | {}", ours.label, theirs.label, ours.load, ratios.join(" | "))
+        format!("{} / {} | {} | {}", ours.label, theirs.label, ours.case(), ratios.join(" | "))
     });
     print_table("Ratios within each round: medians (ranges).", &compared, rows);
     print_replication(&pairs);
+}
+
+fn print_bytes(all: &[Series]) {
+    let rows = all.iter().filter(|series| series.system.layout().is_some()).map(|series| {
+        let cells = BYTES.map(|(_, value)| {
+            let sum = |sample: &Sample| {
+                let exported = sample.nodes.iter().map(value).filter(|bytes| !bytes.is_nan());
+                exported.reduce(|sum, bytes| sum + bytes).unwrap_or(f64::NAN)
+            };
+            median(series.samples.values().map(|sample| sum(sample) / 1e3).collect())
+        });
+        format!("{} | {} | {}", series.label, series.case(), cells.join(" | "))
+    });
+    print_table("kB per sequence, summed over the nodes: medians.", &BYTES.map(|(name, _)| name), rows);
 }
 
 fn print_roles(all: &[Series]) {
@@ -85,7 +115,7 @@ fn print_roles(all: &[Series]) {
         for (node, role) in Layout::Roles.roles().iter().enumerate() {
             let counts = || series.samples.values().map(|sample| &sample.nodes[node]);
             let cells = BY_ROLE.map(|(_, value)| median(counts().map(value).collect()));
-            rows.push(format!("{}: {role} | {} | {}", series.label, series.load, cells.join(" | ")));
+            rows.push(format!("{}: {role} | {} | {}", series.label, series.case(), cells.join(" | ")));
         }
     }
     print_table("Per sequence on one node of each role: medians.", &BY_ROLE.map(|(name, _)| name), rows);
@@ -99,7 +129,7 @@ fn print_replication(pairs: &[(&Series, &Series)]) {
                 && matches!(ours.load, Load::Timed { in_flight, .. } if in_flight == wanted)
             {
                 let ratio = ratio(ours, theirs, value);
-                rows.push(format!("{} / {} | {} | {name} | {ratio}", ours.label, theirs.label, ours.load));
+                rows.push(format!("{} / {} | {} | {name} | {ratio}", ours.label, theirs.label, ours.case()));
             }
         }
     }
@@ -110,7 +140,7 @@ fn print_replication(pairs: &[(&Series, &Series)]) {
 fn pairs(all: &[Series]) -> Vec<(&Series, &Series)> {
     let mut pairs = Vec::new();
     for series in all {
-        let alike = || all.iter().filter(|other| other.load == series.load);
+        let alike = || all.iter().filter(|other| other.case() == series.case());
         let first = alike().find(|other| other.system == series.system);
         pairs.extend(first.filter(|first| first.label != series.label).map(|first| (first, series)));
         let references = alike()
@@ -135,7 +165,7 @@ fn print_table(title: &str, columns: &[&str], rows: impl IntoIterator<Item = Str
     for (number, row) in rows.into_iter().enumerate() {
         if number == 0 {
             println!("\n{title}\n");
-            print_header(&[&["System", "Load"], columns].concat());
+            print_header(&[&["System", "Payload and load"], columns].concat());
         }
         println!("| {row} |");
     }

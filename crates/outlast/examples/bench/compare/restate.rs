@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 
 use super::child::{Child, free_ports, installed, output};
 use super::load::{Caller, TIMEOUT};
+use super::results::{self, Payload};
 use super::system::{Application, Driver};
 
 const SERVER: &str = "BENCH_RESTATE";
@@ -40,11 +41,14 @@ pub(super) fn version() -> Result<String> {
 }
 
 /// Starts one node or three.
-pub(super) async fn start(nodes: usize) -> Result<(Vec<Child>, Application)> {
+pub(super) async fn start(nodes: usize, payload: Payload) -> Result<(Vec<Child>, Application)> {
     let [handler, ports @ ..] = free_ports::<10>()?;
     let ports = &ports.as_chunks::<3>().0[..nodes];
     let [first, ingress, admin] = ports[0];
-    let mut worker = Child::spawn(installed(HANDLER)?.arg(handler.to_string()), None)?;
+    let mut worker = Child::spawn(
+        installed(HANDLER)?.arg(handler.to_string()).env(results::VARIABLE, payload.name),
+        None,
+    )?;
     worker.ready(async |_: &Child| Connection::open(handler, "/").await).await?;
     let mut servers = Vec::new();
     for &[node, ingress, admin] in ports {

@@ -9,6 +9,7 @@ use super::child::{Child, output};
 use super::counts::Counts;
 use super::load::{self, Load, percentile_ms};
 use super::outlast::{Build, Nodes};
+use super::results::{self, PAYLOADS, Payload};
 use super::{python, restate, temporal};
 use crate::cluster::Layout;
 use crate::process::{Server, used};
@@ -83,8 +84,16 @@ impl System {
         matches!(self, Self::Batched | Self::Batched3 | Self::RolesBatched)
     }
 
+    fn is_python(self) -> bool {
+        matches!(self, Self::Python | Self::Temporal)
+    }
+
+    pub(super) fn supports(self, payload: Payload) -> bool {
+        !self.is_python() || payload == PAYLOADS[0]
+    }
+
     pub(super) fn in_flight(self) -> u32 {
-        if matches!(self, Self::Python | Self::Temporal) { 64 } else { 512 }
+        if self.is_python() { 64 } else { 512 }
     }
 
     pub(super) fn version(self, build: &Build) -> Result<String> {
@@ -97,8 +106,9 @@ impl System {
         }
     }
 
-    pub(super) async fn start(self, build: &Build) -> Result<Deployment> {
+    pub(super) async fn start(self, build: &Build, payload: Payload) -> Result<Deployment> {
         if let Some(layout) = self.layout() {
+            let build = build.clone().with(&[(results::VARIABLE, payload.name)]);
             let mut nodes = build.start(layout, &[])?;
             if self == Self::Backup3 {
                 nodes.backup = Some(Backup::create(&nodes.servers[0])?);
@@ -110,7 +120,7 @@ impl System {
             Self::Temporal => {
                 temporal::start().await.map(|(server, application)| (vec![server], application))?
             }
-            _ => Box::pin(restate::start(if self == Self::Restate3 { 3 } else { 1 })).await?,
+            _ => Box::pin(restate::start(if self == Self::Restate3 { 3 } else { 1 }, payload)).await?,
         };
         Ok(Deployment { application, backend: Backend::Peer(servers) })
     }

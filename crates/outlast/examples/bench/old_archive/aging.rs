@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use archive::frame;
 use archive::objects::{Head, LogEntry, Manifest, Page, Segment, Tally};
-use engine::catalog::CLUSTER_VERSION;
+use engine::cluster_version::CLUSTER_VERSION;
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Entry, StartOrchestration};
 use engine::time::Timestamp;

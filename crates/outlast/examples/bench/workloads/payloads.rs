@@ -32,8 +32,7 @@ async fn shouted(_: ActivityContext, text: String) -> Result<String, Failure> {
 
 /// A different text each time, because identical payloads are deduplicated.
 fn text(number: u32) -> String {
-    let word = format!("value {number:04} ");
-    word.repeat(VALUE_BYTES / word.len())
+    runtime::testing::noise(number.into(), VALUE_BYTES)
 }
 
 pub(crate) async fn run(server: Server) -> anyhow::Result<String> {

@@ -34,9 +34,9 @@ async fn stored(_: Context, _text: String) -> Result<u32, Failure> {
 pub(super) async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Result<()> {
     many(values, (4_000_000 / value_bytes).min(256), |number| {
         let client = client.clone();
-        let word = format!("value {number:04} ");
+        let value = runtime::testing::noise(number as u64, value_bytes);
         async move {
-            client.start(stored, word.repeat(value_bytes / word.len())).await?;
+            client.start(stored, value).await?;
             Ok(())
         }
     })
@@ -46,7 +46,7 @@ pub(super) async fn fill(client: &Client, values: usize, value_bytes: usize) -> 
 /// Rebuilds the third node's replica.
 pub(super) async fn rebuild(nodes: &[Server]) -> Moved {
     let before = nodes[2].counter(COPIED)?;
-    nodes[0].run_json(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
+    nodes[0].run_json(&["partition", "rebuild", "default", "0", "--node", "n3", "--yes"])?;
     arrival(nodes, 2, before).await
 }
 

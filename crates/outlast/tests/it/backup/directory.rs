@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::*;
 
 /// Runs `during` while `other` stands in place of the store.
-fn while_replaced(store: &Path, other: &Path, during: impl FnOnce()) {
+pub(super) fn while_replaced(store: &Path, other: &Path, during: impl FnOnce()) {
     let away = store.with_extension("away");
     std::fs::rename(store, &away).and_then(|()| std::fs::rename(other, store)).unwrap();
     during();

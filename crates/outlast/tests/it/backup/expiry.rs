@@ -5,8 +5,7 @@ use std::time::Duration;
 use archive::frame;
 use archive::history::Record;
 use archive::objects::Head;
-use engine::partition::command::Moment;
-use engine::time::Timestamp;
+use engine::time::{StoredTimestamp, Timestamp};
 
 use super::history::{causes, tree};
 use super::*;
@@ -15,7 +14,11 @@ use crate::until::until_it_is;
 const VERIFY_OFTEN: (&str, &str) = ("OUTLAST_BACKUP__VERIFY_INTERVAL", "2s");
 
 /// Moves a time in an object to before the retention and undelete periods.
-fn backdate<M: prost::Message + Default>(store: &Path, file: &Path, time: fn(&mut M) -> &mut Moment) {
+fn backdate<M: prost::Message + Default>(
+    store: &Path,
+    file: &Path,
+    time: fn(&mut M) -> &mut StoredTimestamp,
+) {
     let path = file.strip_prefix(store).unwrap().to_str().unwrap();
     let mut object: M = frame::open(path, &std::fs::read(file).unwrap()).unwrap();
     let at = time(&mut object);

@@ -1,5 +1,6 @@
 //! Backup and restore through the CLI, against real nodes and local object stores.
 
+mod after_backup;
 mod clocks;
 mod clustered;
 mod copies;
@@ -7,8 +8,10 @@ mod damage;
 mod directory;
 mod disaster;
 mod encryption;
+mod erasure;
 mod expiry;
 mod history;
+pub(crate) mod hub_settings;
 mod last_upload;
 mod linked;
 mod linked_store_loss;
@@ -17,6 +20,7 @@ mod replace;
 mod replay;
 mod rollback;
 mod store_faults;
+mod transfers;
 mod trusted_time;
 mod undo;
 

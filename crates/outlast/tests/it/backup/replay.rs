@@ -324,9 +324,9 @@ fn a_refused_replay_before_the_first_snapshot_never_counts_as_applied() {
     let first = back_up(&server, 1, "s3://bucket");
     start(&server, "orders", "early");
     assert!(raise_without_key(&server, "early", "paid"));
-    run(&server, &format!("hub restore orders --at {first} --replace --no-preview --yes"));
+    // A restored hub takes its first snapshot while it is still frozen.
     bucket.deny("data", &["put", "/pages/"]);
-    run(&server, "hub thaw orders --yes");
+    replace(&server, &first);
     let events = "backup replay orders --kind raise";
     refused(&server, &format!("{events} --yes"), "the instance does not exist");
     refused(&server, &format!("{events} --yes"), "may have applied it");

@@ -75,10 +75,9 @@ fn an_unusable_store_is_refused_with_its_cause() {
     use_key(&key);
     run(&server, &enable);
     create(&server, "orders");
-    for permissions in ["rwlc", "rwdlc"] {
-        replace_file(&credentials, &azure.sas_connection(permissions));
-        run(&server, &enable);
-    }
+    // `backup enable` also deletes, and Azurite fails batched deletes under a SAS.
+    replace_file(&credentials, &azure.sas_connection("rwlc"));
+    create(&server, "orders");
     replace_file(&credentials, &azure.sas_connection("rl"));
     assert!(!refused(&server, &enable, "AuthorizationPermissionMismatch").contains("sig="));
     assert!(!server.log().contains(&key) && !server.log().contains("sig="));
@@ -122,7 +121,10 @@ fn writes_go_on_during_an_outage_and_only_a_long_one_leaves_a_gap() {
         start(&server, "orders", "lost");
         run(
             &server,
-            &format!("--hub orders instance start unhandled --id long --input \"{}\"", "x".repeat(100_000)),
+            &format!(
+                "--hub orders instance start unhandled --id long --input \"{}\"",
+                runtime::testing::noise(1, 100_000)
+            ),
         );
         wait_for_problem(&server, &json!("OL-6014"));
     });

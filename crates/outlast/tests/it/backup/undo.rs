@@ -218,8 +218,13 @@ fn a_backup_problem_is_one_event_for_the_hub() {
                 && kinds.filter(|it| !["gap", "recovered"].contains(it)).eq(words(problems))
         })
     };
-    std::fs::remove_file(&objects(&store, "pages")[0]).unwrap();
-    refused(&server, "backup verify orders", "OL-6006");
+    // An upload that is still running can write the page again.
+    crate::until::until(|| {
+        std::fs::remove_file(&objects(&store, "pages")[0]).unwrap();
+        let mut verify = server.outlast(&words("backup verify orders"));
+        let (status, output) = (verify.ended(), verify.so_far());
+        if !status.success() && output.contains("OL-6006") { Ok(()) } else { Err(output) }
+    });
     wait_for_events("verification_failed", false);
     create(&server, "orders");
     run(&server, "backup verify orders");

@@ -17,7 +17,7 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
     assert_eq!(found["partitions"][0]["partition"], partition);
 
     cluster.kill(2);
-    let complaint = [&resolve[..], &["--not-at", "n3"]].concat();
+    let complaint = [&resolve[..], &["--stale-leader", "n3"]].concat();
     cluster
         .poll_json(0, &complaint, |found| matches!(found["partitions"][0]["leader"].as_u64(), Some(1 | 2)));
 
@@ -35,7 +35,7 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
 fn audit_log_shows_names_for_hubs_and_nodes_stored_by_id() {
     let cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
-    cluster.run_json(0, &["partition", "rebuild", "default", "0", "--on", "n2", "--yes"]);
+    cluster.run_json(0, &["partition", "rebuild", "default", "0", "--node", "n2", "--yes"]);
     cluster.run_json(0, &["node", "drain", "n3", "--force"]);
     let audited = cluster.run_json(0, &["audit", "list"]);
     let audit_events = audited["deeds"].as_array().expect("a list");

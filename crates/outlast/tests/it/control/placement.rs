@@ -48,7 +48,7 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     run_json("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
     // Until the leader has reported its voters, the command fails for another reason.
-    let add = ["partition", "add-replica", "default", "0", "--on", "n4", "--instead-of", "n3"];
+    let add = ["partition", "add-replica", "default", "0", "--node", "n4", "--instead-of", "n3"];
     until_it_is(
         || cluster.run_expecting_exit(0, &add, 1),
         |output| output.contains("n4 is outside the required"),

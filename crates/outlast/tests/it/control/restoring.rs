@@ -32,12 +32,12 @@ fn node_joins_under_a_new_ca_after_the_only_ca_key_is_lost() {
     cluster.nodes.rotate_left(1);
     let (data, file) = (cluster.nodes[0].data.clone(), scratch.join("authority.pem").display().to_string());
     assert!(on_disk(&data, &["token"]).failed_with(1).contains("create-ca"));
-    on_disk(&data, &["new-authority", &file]).succeeded();
-    assert!(on_disk(&data, &["new-authority", &file]).failed_with(2).contains("already exists"));
-    assert!(on_disk(&data, &["take-authority", &file]).failed_with(1).contains("stop it first"));
+    on_disk(&data, &["create-ca", &file]).succeeded();
+    assert!(on_disk(&data, &["create-ca", &file]).failed_with(2).contains("already exists"));
+    assert!(on_disk(&data, &["install-ca", &file]).failed_with(1).contains("stop it first"));
     for (node, more) in [(0, &["--keep-key"][..]), (1, &[])] {
         cluster.stop(node);
-        on_disk(&cluster.nodes[node].data, &[&["take-authority", &file], more].concat()).succeeded();
+        on_disk(&cluster.nodes[node].data, &[&["install-ca", &file], more].concat()).succeeded();
         cluster.start_again(node);
     }
     has_the_order(&cluster, 0);
@@ -78,7 +78,7 @@ fn nodes_that_all_moved_need_the_new_addresses_only_once() {
 fn replica_that_the_partition_needs_is_not_evicted() {
     let mut cluster = with_an_order();
     cluster.kill(2);
-    let rebuild = ["partition", "rebuild", "default", "0", "--on", "n2", "--dry-run"];
+    let rebuild = ["partition", "rebuild", "default", "0", "--node", "n2", "--dry-run"];
     let output = || {
         let mut program = cluster.nodes[0].server().outlast(&rebuild);
         program.ended();

@@ -31,7 +31,8 @@ fn lock(server: &Server, scratch: &Scratch) {
         run(server, &format!("credential create {name} --role recovery-admin"));
     }
     let file = scratch.join("cluster.toml");
-    std::fs::write(&file, "locked = true\nsecond_person = true\n[hubs.attic]\n[hubs.orders]\n").unwrap();
+    std::fs::write(&file, "locked = true\ntwo_person_approval = true\n[hubs.attic]\n[hubs.orders]\n")
+        .unwrap();
     let apply = format!("cluster apply {}", file.display());
     run(server, &format!("{apply} --plan {}", run(server, &apply)["plan"].as_str().unwrap()));
 }
@@ -41,7 +42,7 @@ fn every_drill_passes_on_three_nodes_and_a_planted_loss_fails() {
     let mut cluster = Cluster::of_each(&["west", "east", "south"].map(site));
     let (scratch, server) = (Scratch::new(), cluster.nodes[0].server());
     run(cluster.nodes[2].server(), "hub create orders --partitions 2");
-    run(server, "lease failure-timeout orders 3s");
+    run(server, "lease failover-timeout orders 3s");
     lock(server, &scratch);
     let store = format!("--backup-to {}", scratch.join("store").display());
     for kind in ["node-loss", "zone-loss", "site-loss", "app-loss"] {

@@ -48,7 +48,7 @@ fn slow_failover_fails_the_outage_drills_and_a_real_failure_aborts_them() {
     let (server, south) = (cluster.nodes[0].server(), cluster.nodes[2].server());
     for hub in ["slow", "paused"] {
         run(south, &format!("hub create {hub} --partitions 1"));
-        run(server, &format!("lease failure-timeout {hub} 3s"));
+        run(server, &format!("lease failover-timeout {hub} 3s"));
     }
     run(server, "lease pause-failover paused --for 1h");
     says(

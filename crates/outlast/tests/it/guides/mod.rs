@@ -7,6 +7,7 @@ mod getting_started;
 mod multi_site;
 mod page;
 mod reader;
+mod testing;
 
 use serde_json::Value;
 

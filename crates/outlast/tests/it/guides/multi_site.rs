@@ -26,6 +26,7 @@ fn set_up(reader: &mut Reader) {
     let witnesses: Vec<_> = replicas.filter(|it| it["witness"] == true).map(|it| &it["node_name"]).collect();
     assert_eq!(witnesses, ["third-1", "third-1"]);
     reader.section("Connect workers at both sites");
+    reader.section("Work at every site");
 }
 
 fn hand_over(reader: &mut Reader) {

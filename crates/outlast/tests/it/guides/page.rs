@@ -1,7 +1,7 @@
 //! Extracts the files and commands of a Markdown page.
 //!
 //! Each line of an `sh` block is a command, as is each line after a `$` prompt in a `console` block. Any other block
-//! that starts with `# NAME` is a file.
+//! that starts with `# NAME`, or `// NAME` in JavaScript, is a file.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -33,7 +33,9 @@ impl Page {
                 let prompt = if language == "sh" { "" } else { "$ " };
                 let typed = code.lines().filter_map(|line| line.strip_prefix(prompt));
                 page.commands.extend(typed.map(|line| (heading.to_owned(), line.to_owned())));
-            } else if let Some((name, contents)) = code.strip_prefix("# ").and_then(|it| it.split_once('\n'))
+            } else if let Some((name, contents)) = code
+                .strip_prefix(if language == "js" { "// " } else { "# " })
+                .and_then(|it| it.split_once('\n'))
             {
                 page.files.push((name.to_owned(), contents.to_owned()));
             }

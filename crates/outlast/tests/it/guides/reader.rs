@@ -115,9 +115,9 @@ impl Reader {
         self.servers.insert(data.to_owned(), Server::ready(&self.scratch.join(data), program));
     }
 
-    /// A script that waits for Enter is a worker; any other runs to completion.
+    /// A script that asks to press a key is a worker; any other runs to completion.
     fn python(&mut self, arguments: &str) {
-        const PROMPT: &str = "Press Enter";
+        const PROMPT: &str = "Press ";
         let script = self.scratch.join(arguments.split(' ').next().expect("a file name"));
         let mut program = self.shell(&format!("exec \"$PYTHON\" -u {arguments}"));
         if std::fs::read_to_string(script).expect("a page provides the script").contains(PROMPT) {
@@ -143,7 +143,9 @@ impl Reader {
         let mut result = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let (port, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
-            result.push_str(self.addresses.entry(port.to_owned()).or_insert_with(free));
+            // Port 0 is free already.
+            let choose = || if port == "0" { format!("{LOOPBACK}0") } else { free() };
+            result.push_str(self.addresses.entry(port.to_owned()).or_insert_with(choose));
             result.push_str(rest);
         }
         result

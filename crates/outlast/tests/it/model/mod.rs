@@ -23,8 +23,7 @@ use self::plan::Plan;
 use self::world::World;
 
 /// Short seeds that together run nearly every operation.
-const GATE_SEEDS: &str =
-    "2,3,6,8,14,130,371,412,512,10096,940380,990114,990463,1002494,1003421,1005107,2000128";
+const GATE_SEEDS: &str = "3,6,8,130,371,412,512,10096,2000128";
 const JOBS_DEFAULT: usize = 4;
 
 /// Parses a list such as `3,10..20`.

@@ -41,7 +41,7 @@ fn cluster(conditions: NetworkConditions) -> (Wires, Cluster) {
 
 /// Tests start in name order, so this one, the longest, must sort first.
 #[test]
-fn a_cluster_finishes_all_orders_once_through_five_minutes_of_faults() {
+fn a_cluster_finishes_all_orders_once_through_a_series_of_faults() {
     smoke::run();
 }
 

@@ -30,7 +30,7 @@ fn nodes_reconnect_despite_a_dead_dns_server_and_unresolvable_names() {
     }
     let mut cluster = Cluster::start(reached, &[], |_, _| {});
 
-    // Each lookup takes longer than `peers.silence_max`, and no address is cached.
+    // Each lookup takes longer than `peers.failure_timeout`, and no address is cached.
     write("resolv.conf", &format!("nameserver {dead}\nsearch .\noptions timeout:3 attempts:1\n"));
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.start_again(node));

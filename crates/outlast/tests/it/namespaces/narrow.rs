@@ -57,7 +57,7 @@ fn nodes_relay_through_a_third_when_their_link_drops_large_packets() {
     let (wires, mut cluster) = cluster(healthy_network());
     cluster.move_leaders("n1");
     wires.limit_packets(1, 0, 1_400);
-    let input = format!("{:?}", "x".repeat(3_000));
+    let input = format!("{:?}", runtime::testing::noise(1, 3_000));
     cluster.run_json(1, &["instance", "start", "unhosted", "--input", &input]);
     until_it_is(
         || cluster.nodes.iter_mut().map(Node::log).collect::<String>(),

@@ -1,19 +1,19 @@
-//! Runs one cluster for five minutes under seeded random faults, so that their effects accumulate.
+//! Runs one cluster under seeded random faults, so that their effects accumulate.
 //!
 //! Each round has its own orders and one target node, and checks every order. `OUTLAST_SMOKE_SEED` selects other
-//! faults, but their timing depends on the machine. The parent module tests each fault separately.
+//! faults, but their timing depends on the machine. `OUTLAST_SMOKE_ROUNDS` makes the run longer.
+//! The parent module tests each fault separately.
 
 #![expect(clippy::print_stdout, reason = "a test that fails shows the rounds that led there")]
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::wires::Wires;
 use super::{cluster, degraded_network, fail_a_sync};
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 
-/// No round starts after this long.
-const LASTS: Duration = Duration::from_secs(5 * 60);
+const ROUNDS: usize = 7;
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -114,7 +114,9 @@ impl Round {
 pub(super) fn run() {
     let seed = std::env::var("OUTLAST_SMOKE_SEED").unwrap_or_default();
     let (began, (wires, mut cluster)) = (Instant::now(), cluster(degraded_network()));
-    for number in (0..).take_while(|_| began.elapsed() < LASTS) {
+    let rounds =
+        std::env::var("OUTLAST_SMOKE_ROUNDS").map_or(ROUNDS, |it| it.parse().expect("it is a number"));
+    for number in 0..rounds {
         let round = Round::draw(&seed, number);
         println!("after {:.0?}: {round:?}", began.elapsed());
         round.play(&wires, &mut cluster);

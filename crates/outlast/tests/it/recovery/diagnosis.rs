@@ -112,7 +112,7 @@ fn a_lone_survivor_declares_quorum_loss_and_stays_readable() {
     survivor.run_json(&words("partition restart default 0 --yes"));
     assert!(
         cluster
-            .run_expecting_exit(0, &words("partition restart default 0 --on n2 --yes"), 1)
+            .run_expecting_exit(0, &words("partition restart default 0 --node n2 --yes"), 1)
             .contains("unreachable")
     );
     stale_reads_work(survivor);
@@ -133,7 +133,7 @@ fn replicas_restart_on_every_node(cluster: &Cluster) {
         cluster.run_json(0, &words("partition resolve default order-1"))["partitions"][0]["partition"]
             .to_string();
     for node in ["n1", "n2", "n3"] {
-        cluster.run_json(0, &["partition", "restart", "default", &number, "--on", node, "--yes"]);
+        cluster.run_json(0, &["partition", "restart", "default", &number, "--node", node, "--yes"]);
         cluster.run_json(0, &words("instance raise order-1 poke"));
     }
     cluster.poll_json(1, &["partition", "dump", "default", &number], |dump| {

@@ -6,4 +6,5 @@ mod diagnosis;
 mod earlier_archives;
 mod offline;
 pub(crate) mod online;
+mod printed;
 mod replaced;

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use crate::backup::hub_settings::{KEY, check_both, subscribe, with_secret};
 use crate::backup::{Orders, file_url, instances, refused, run, run_remedy, start, words};
 use crate::cluster::free;
 use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server, Settings, outlast};
+use crate::sites::receiver::Receiver;
 use crate::until::until_it_is;
 
 /// A takeover waits for 15 upload intervals of the previous owner.
@@ -104,6 +106,23 @@ impl Nodes {
         assert!(self.running[name].get("/readyz").contains(" 503 "));
         until_it_is(|| self.scratch.join(name).join("cluster/expelled").exists(), |exists| *exists);
     }
+}
+
+#[test]
+fn a_recovered_hub_has_its_retention_and_webhooks() {
+    let (secrets, mut receiver) = (Scratch::new(), Receiver::verifying(KEY));
+    let mut nodes = Nodes::found_with("west", &["east", "north"], with_secret(&secrets, &[]));
+    nodes.create_orders();
+    run(&nodes.running["west"], "hub retention orders 1h --yes");
+    subscribe(&nodes.running["west"], "orders", &receiver);
+    nodes.await_cached("north", receiver.url());
+    nodes.await_replicas("north", "orders", 2);
+    nodes.kill(&["west", "east", "north"]);
+    nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json");
+    nodes.json("cluster recover apply --data north --plan plan.json --yes");
+    nodes.serve("north", "");
+    run(&nodes.running["north"], "recovery decide orders keep --yes");
+    check_both(&nodes.running["north"], &mut receiver, "recovered");
 }
 
 #[test]
@@ -460,7 +479,7 @@ fn a_survivor_that_knows_no_store_stops_the_dead_nodes_once_it_is_given_theirs()
     let restore = format!("hub restore orders --from {url} --replace --no-preview --yes");
     let output = north.outlast(&words(&restore)).succeeded();
     let thaw = output.lines().find_map(|it| it.split_once("too few replicas: outlast ")).expect(&output).1;
-    run(north, &format!("{thaw} --yes --force"));
+    run(north, &format!("{thaw} --force"));
     assert_eq!(instances(north, "orders"), ["missed"]);
     until_it_is(|| nodes.record("store", &plan).exists(), |exists| *exists);
     nodes.kill(&["north"]);

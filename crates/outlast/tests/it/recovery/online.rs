@@ -5,7 +5,7 @@ use std::path::Path;
 
 use archive::frame;
 use archive::objects::Segment;
-use engine::catalog::CLUSTER_VERSION;
+use engine::cluster_version::CLUSTER_VERSION;
 use jiff::Timestamp;
 use prost::Message as _;
 use prost::bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Released commands, flags and settings are still accepted.
 //!
-//! A name that the help no longer lists is tried on the binary, so hidden aliases count.
+//! A name that the help no longer lists is tried on the binary, so hidden flags count.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -109,6 +109,7 @@ fn released_settings_are_shown_and_accepted_in_files_and_variables() {
     };
     assert_eq!(is_known("node.gone"), [false; 2]);
     assert_supported(&released("settings.txt", || keys.clone()), |key| {
-        keys.contains(key) && is_known(key) == [true; 2]
+        assert_eq!(is_known(key), [keys.contains(key); 2], "{key}");
+        keys.contains(key)
     });
 }

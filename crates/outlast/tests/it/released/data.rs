@@ -6,14 +6,19 @@
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+
 use super::deployment::Deployment;
 use super::workload::Workload;
 use crate::server::outlast;
+use crate::until::until_it_is;
 
 const CHECKPOINTED: &str = "checkpointed";
 const WAL_ONLY: &str = "walonly";
 /// The cluster versions that have records.
 const VERSIONS: [u32; 3] = [4, 5, 6];
+/// The version of the previous release, which is the lowest that this one serves.
+const PREVIOUS: u32 = 6;
 
 /// Confirms that opening the directories takes both reading the tables and replaying the WAL.
 fn assert_has_checkpoint_and_tail(nodes: &Deployment) {
@@ -44,9 +49,9 @@ fn unpack(version: u32, size: usize) -> Deployment {
     let nodes = Deployment::unpack(size, &super::record(&name, |path| write_archive(size, path)));
     assert_has_checkpoint_and_tail(&nodes);
     if size > 1 {
-        nodes.run(&mut outlast(), "cluster new-authority ca --data n1").succeeded();
+        nodes.run(&mut outlast(), "cluster create-ca ca --data n1").succeeded();
         for node in 1..=size {
-            nodes.run(&mut outlast(), &format!("cluster take-authority ca --data n{node}")).succeeded();
+            nodes.run(&mut outlast(), &format!("cluster install-ca ca --data n{node}")).succeeded();
         }
     }
     nodes
@@ -93,42 +98,62 @@ fn a_released_cluster_opens_and_finishes_its_work() {
 }
 
 #[test]
-fn a_hold_keeps_the_released_cluster_version_until_it_is_finalized() {
+fn a_hold_keeps_the_previous_cluster_version_until_it_is_finalized() {
     for (version, size) in VERSIONS.into_iter().flat_map(|version| [(version, 1), (version, 3)]) {
         let mut nodes = unpack(version, size);
         nodes.is_held = true;
         nodes.start();
-        assert_eq!(nodes.query("upgrade hold")["version"], version);
+        assert_eq!(nodes.query("upgrade hold")["version"], PREVIOUS);
         nodes.stop();
         nodes.is_held = false;
         nodes.start();
-        let status = nodes.servers[0]
-            .poll_json(&["upgrade", "status"], |it| it["waiting_for"] == serde_json::json!([]));
-        assert!(status["version"] == version && status["held_by"].is_string(), "{status}");
+        let status = nodes.servers[0].poll_json(&["upgrade", "status"], |it| it["waiting_for"] == json!([]));
+        assert!(status["version"] == PREVIOUS && status["held_by"].is_string(), "{status}");
         nodes.query("upgrade finalize --yes");
         nodes.servers[0].poll_json(&["upgrade", "status"], |it| it["version"] == status["supported"]);
     }
 }
 
 #[test]
-fn search_covers_released_data_before_and_after_the_cluster_version_rises() {
+fn an_older_cluster_serves_only_once_all_its_nodes_run_this_release() {
+    for version in VERSIONS.into_iter().filter(|version| *version < PREVIOUS) {
+        let mut nodes = unpack(version, 3);
+        let format =
+            |nodes: &Deployment| std::fs::read_to_string(nodes.scratch.join("n1/log/format")).unwrap();
+        let released = format(&nodes);
+
+        // Two nodes are a quorum of every group, but the third might still run its old binary.
+        nodes.start_next("");
+        nodes.start_next("");
+        for server in &mut nodes.servers {
+            let is_reported = |line: &str| line.contains("OL-2085") && line.contains("n3");
+            until_it_is(|| server.log(), |log| log.lines().any(is_reported));
+            let status = server.poll_json(&["upgrade", "status"], |it| it["waiting_for"] == json!(["n3"]));
+            assert_eq!(status["version"], version);
+            until_it_is(|| server.status()["warnings"].to_string(), |warnings| is_reported(warnings));
+            assert!(!server.outlast(&["entity", "signal", "@counter@early", "add"]).ended().success());
+        }
+        assert_eq!(format(&nodes), released, "the old binary can still open the directory");
+
+        nodes.start_next("");
+        nodes.wait_until_ready();
+        nodes.assert_matches_record();
+        for batch in [CHECKPOINTED, WAL_ONLY] {
+            Workload::connect(&nodes.servers[2]).finish(batch);
+        }
+        nodes.query("audit verify");
+    }
+}
+
+#[test]
+fn search_covers_data_that_was_written_without_indexes() {
     let mut nodes = unpack(4, 1);
-    nodes.is_held = true;
     nodes.start();
     let server = &nodes.servers[0];
     let _worker = crate::search::populate(server);
-    let long_id = format!("@counter@{}", "x".repeat(100));
-    let check = |is_upgraded: bool| {
-        server.poll_json(&["upgrade", "status"], |it| (it["version"] != 4) == is_upgraded && !it.is_null());
-        crate::search::assert_filters(server, "");
-        crate::search::assert_newest_first(server, &|| ());
-        assert_eq!(nodes.query("instance count --name order")["count"], 6);
-        let mut signal = server.outlast(&["entity", "signal", &long_id, "add"]);
-        assert_eq!(signal.ended().success(), is_upgraded, "{}", signal.so_far());
-    };
-    check(false);
-    nodes.query("upgrade finalize --yes");
-    check(true);
+    crate::search::assert_filters(server, "");
+    crate::search::assert_newest_first(server, &|| ());
+    assert_eq!(nodes.query("instance count --name order")["count"], 6);
 }
 
 #[test]

@@ -84,6 +84,10 @@ impl Deployment {
 
     pub(super) fn start(&mut self) {
         (0..self.size).for_each(|_| self.start_next(""));
+        self.wait_until_ready();
+    }
+
+    pub(super) fn wait_until_ready(&self) {
         for server in &self.servers {
             server.poll_json(&["status"], |status| status["ready"] == true);
         }

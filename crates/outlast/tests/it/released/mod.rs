@@ -1,7 +1,8 @@
 //! Compatibility with every release. Their interfaces, data directories and backups are recorded in `tests/released`.
 //!
 //! Records are never edited. With `RECORD=1`, a test first writes its record if it is missing; do that only on a
-//! released commit. A test in `xtask` checks the SDK's API.
+//! released commit. `removed.txt` lists the recorded lines that were dropped on purpose, which the changelog names. A
+//! test in `xtask` checks the SDK's API.
 
 #[cfg(target_os = "linux")]
 mod backup;
@@ -56,8 +57,10 @@ fn released(name: &str, current: impl FnOnce() -> BTreeSet<String>) -> Vec<Strin
     lines.into_iter().collect()
 }
 
+/// Checks that each released line is supported, and that each removed one is not.
 #[track_caller]
 fn assert_supported(released: &[String], is_supported: impl Fn(&str) -> bool) {
-    let missing: Vec<_> = released.iter().filter(|line| !is_supported(line)).collect();
-    assert!(missing.is_empty(), "released, but no longer supported; restore or alias: {missing:#?}");
+    let is_removed = |line: &str| include_str!("../../released/removed.txt").lines().any(|it| it == line);
+    let wrong: Vec<_> = released.iter().filter(|line| is_supported(line) == is_removed(line)).collect();
+    assert!(wrong.is_empty(), "released but unsupported, or in removed.txt but supported: {wrong:#?}");
 }

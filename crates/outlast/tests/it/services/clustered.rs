@@ -107,3 +107,20 @@ fn a_failing_instance_moves_and_a_port_has_one_service_per_node() {
     ready_on(server, "rest", &["n1", "n3"]);
     until_reported(server, "service show rest", "n2 has given port 9 to service picky");
 }
+
+#[test]
+fn prediction_counts_on_the_restart_of_a_hosted_worker() {
+    let mut cluster = Cluster::of_three_with(&[ENABLED, SAME_USER, REPLACE_SOON]);
+    let python = given("OUTLAST_PYTHON").display().to_string();
+    create(first(&cluster), "shop --instances 1", &[&python, "-B", WORKER]);
+    let shop = cluster.poll_json(0, &words("service show shop"), |it| it["ready"] == 1);
+    let lost = ALL.iter().position(|it| shop["instances"][0]["node"] == *it).expect("it runs on a node");
+    let survivor = (lost + 1) % ALL.len();
+    cluster.poll_json(survivor, &["cluster", "plan", "--lose", ALL[lost]], |plan| {
+        let mut hubs = plan["hubs"].as_array().into_iter().flatten();
+        hubs.any(|it| it["reason"] == "service shop restarts on another node after 6s")
+    });
+    cluster.kill(lost);
+    start_orders(cluster.nodes[survivor].server(), 0..1);
+    finish_orders(cluster.nodes[survivor].server(), 0..1);
+}

@@ -85,7 +85,7 @@ fn a_second_app_and_a_standby_without_a_version_are_named_on_every_node() {
 
     let _shop = [worker(&cluster, 0, "shop 2.0"), worker(&cluster, 1, "shop 1.0")];
     all_warn(&cluster, r#"no standby worker at site "east" handles orchestration "hello" version "2.0""#);
-    run_json("instance start hello --orchestration-version 3.0 --at 2100-01-01T00:00:00Z");
+    run_json("instance start hello --version 3.0 --at 2100-01-01T00:00:00Z");
     all_warn(&cluster, r#"version "2.0", orchestration "hello" version "3.0""#);
 
     let _laptop = worker(&cluster, 0, "laptop");

@@ -4,11 +4,13 @@
 //! In-process tests in `server` check that only the owner's workers get work. The workload is
 //! `tests/sdk/python/orders.py`.
 
+mod active_active;
 mod apps;
 mod closed;
 mod drained;
 mod following;
 mod outages;
+mod predictions;
 pub(crate) mod receiver;
 mod restarts;
 mod times;
@@ -98,7 +100,8 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     let mut probe = Receiver::start();
     probe.agrees(false);
     cluster.run_json(2, &["lease", "prefer", "default", "west"]);
-    let back = ["lease", "fail-back", "default", "--after", "2", "--ask", probe.url(), "--approved"];
+    let back =
+        ["lease", "failback", "default", "--after", "2", "--probe-url", probe.url(), "--require-approval"];
     cluster.run_json(2, &back);
     cluster.start_again(0);
     probe.wait_for("somebody asks for west", |request| request["to"] == "west");

@@ -16,6 +16,7 @@ use crate::program::{DEADLINE, Program, python};
 
 const ONE_WAY: Duration = Duration::from_millis(40);
 const HAND_OVERS: usize = 20;
+const SITE_LOSSES: usize = 4;
 
 /// Starts an orchestration from the third site, and returns the time from `since` until it finishes.
 fn first_ends_after(cluster: &Cluster, since: Instant, id: &str) -> Duration {
@@ -75,7 +76,7 @@ fn downtime_of_a_site_change_is_measured() {
         cluster.has_leaders();
         let west = worker(&cluster, 0);
         if let Some(failure_timeout) = failure_timeout {
-            cluster.run_json(2, &["lease", "silence", "default", failure_timeout]);
+            cluster.run_json(2, &["lease", "failover-timeout", "default", failure_timeout]);
         }
         cluster.run_json(2, &["lease", "handover", "default", "--to", "west", "--force"]);
         let killed = Instant::now();
@@ -87,10 +88,48 @@ fn downtime_of_a_site_change_is_measured() {
     }
 
     let _south = worker(&cluster, 2);
-    cluster.run_json(2, &["lease", "failure-timeout", "default", "0"]);
+    cluster.run_json(2, &["lease", "failover-timeout", "default", "0"]);
     cluster.run_json(2, &["lease", "follow-workers", "default", "on"]);
     drop(east);
     let after = first_ends_after(&cluster, Instant::now(), "deserted");
     eprintln!("owner's worker killed: the first orchestration ended after {after:?}");
     has_one_owner(&cluster, "south");
+}
+
+/// Starts orchestrations in all partitions at once, and returns when the last of them finished, counted from `since`.
+fn all_end_after(cluster: &Cluster, since: Instant, round: &str) -> Duration {
+    let start = |number| {
+        let id = format!("{round}-{number}");
+        cluster.nodes[2].server().outlast(&["instance", "start", "hello", "--id", &id, "--wait"])
+    };
+    for program in Vec::from_iter((0..16).map(start)) {
+        let output = program.succeeded();
+        assert!(output.contains("completed"), "{output}");
+    }
+    since.elapsed()
+}
+
+#[test]
+fn pause_of_an_active_active_hub_is_measured() {
+    let (webhook, runtime) = (Receiver::start(), Runtime::new().expect("threads can be started"));
+    let (net, reached) = three_hosts(&runtime, ONE_WAY);
+    let is_up = offering(&net);
+    let mut cluster = Cluster::of_three_sites_at(reached, (webhook.url(), "10s"), &is_up);
+    cluster.run_json(2, &["lease", "ownership", "default", "every-site"]);
+    let _workers = [0, 1, 2].map(|node| Program::start(python("apps.py").arg(cluster.grpc(node))));
+    for (round, lost) in [0, 1].into_iter().cycle().take(SITE_LOSSES).enumerate() {
+        wait_until_connected(&cluster);
+        cluster.poll_json(2, &["partition", "list", "default"], |listed| {
+            listed["partitions"].as_array().into_iter().flatten().any(|it| it["leader"] == lost + 1)
+        });
+        let usual = all_end_after(&cluster, Instant::now(), &format!("before-{round}"));
+        let killed = Instant::now();
+        cluster.kill(lost);
+        let after = all_end_after(&cluster, killed, &format!("after-{round}"));
+        eprintln!(
+            "active-active, site killed: 16 orchestrations ended after {after:?}, and before in {usual:?}"
+        );
+        cluster.start_again(lost);
+        is_up(lost, cluster.nodes[lost].peers());
+    }
 }

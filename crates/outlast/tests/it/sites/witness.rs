@@ -51,7 +51,7 @@ fn permanently_lost_site_is_replaced_although_the_witness_is_full() {
         &[(SITE, "third"), ("OUTLAST_NODE__WITNESS", "true"), ("OUTLAST_NODE__WITNESS_BYTES_MAX", "1MiB")];
     let mut cluster = Cluster::of_each(&[&[(SITE, "west")], &[(SITE, "east")], third]);
     cluster.run_json(0, &["hub", "create", "default", "--partitions", "1"]);
-    let input = format!("{:?}", "x".repeat(50_000));
+    let input = format!("{:?}", runtime::testing::noise(1, 50_000));
     let starts = |cluster: &Cluster, number: usize| {
         let start = ["instance", "start", "order", "--id", &number.to_string(), "--input", &input];
         cluster.nodes[0].server().outlast(&start).succeeded_unless(UNAVAILABLE).is_some()

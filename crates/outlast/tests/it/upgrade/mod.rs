@@ -31,8 +31,6 @@ const COMPARED_EVERY: u32 = 1_024;
 const DAMAGE: [&str; 3] = ["OL-4005", "OL-4008", "OL-4013"];
 /// Counts the snapshot bytes that a node has received.
 const SNAPSHOT_BYTES: &str = "outlast_replica_copied_bytes_total ";
-/// The first cluster version in which a signal keeps its trace context.
-const TRACES_SINCE: u32 = 4;
 /// A node binds its addresses before it opens its data.
 const ANY_PORTS: [(&str, &str); 3] = [
     ("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"),
@@ -44,10 +42,10 @@ fn newer() -> Command {
     Command::new(std::env::var_os("OUTLAST_NEWER").expect("OUTLAST_NEWER is set: run `cargo xtask upgrade`"))
 }
 
-/// The cluster version recorded in a data directory. Version 3 recorded none.
+/// The cluster version recorded in a data directory.
 fn cluster_version_in(data: &Path) -> u32 {
     let format = std::fs::read_to_string(data.join("log/format")).expect("the node has a WAL");
-    format.trim().split_once(", edition ").map_or(3, |(_, number)| number.parse().expect("a number"))
+    format.trim().split_once(", edition ").and_then(|(_, number)| number.parse().ok()).expect("a version")
 }
 
 fn start_standalone(mut binary: Command, data: &Path) -> Server {
@@ -126,7 +124,7 @@ impl Upgrade {
         let show = format!("partition show default {partition}");
         let before = until(|| self.run_json(older(), &show))["version"].as_u64().expect("a version");
         let received = self.snapshot_bytes(to);
-        let rebuild = format!("partition rebuild default {partition} --on n{} --yes", to + 1);
+        let rebuild = format!("partition rebuild default {partition} --node n{} --yes", to + 1);
         until(|| self.run_json(older(), &rebuild));
         until(|| {
             let shown = self.run_json(older(), &show)?;
@@ -147,7 +145,7 @@ impl Upgrade {
             .expect("the counter exists")
     }
 
-    fn editions(&self) -> Vec<u32> {
+    fn cluster_versions(&self) -> Vec<u32> {
         self.cluster.nodes.iter().map(|node| cluster_version_in(&node.data)).collect()
     }
 
@@ -165,11 +163,11 @@ impl Upgrade {
         panic!("not an id for each partition: {ids:?}");
     }
 
-    /// Checks that features of the new cluster version stay off, even when an upgraded node leads.
-    fn check_new_features_gated(&mut self, from: u32) {
+    /// Checks that the cluster version stays, even when an upgraded node leads.
+    fn check_version_kept(&mut self, from: u32) {
         self.lead(0);
-        assert_eq!(self.work.keeps_a_trace(), from >= TRACES_SINCE);
-        assert_eq!(self.editions(), [from; 3], "an older node is still a member");
+        assert!(self.work.keeps_a_trace());
+        assert_eq!(self.cluster_versions(), [from; 3], "an older node is still a member");
     }
 }
 
@@ -201,7 +199,7 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
 
     // One node is upgraded.
     upgrade.replace(0, Cluster::stop, newer());
-    upgrade.check_new_features_gated(from);
+    upgrade.check_version_kept(from);
     upgrade.compare("one-new");
     upgrade.copy(0, 1, 0);
 
@@ -212,13 +210,12 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
     upgrade.lead(1);
     upgrade.compare("one-back");
     upgrade.replace(1, Cluster::stop, newer());
-    upgrade.check_new_features_gated(from);
+    upgrade.check_version_kept(from);
     upgrade.lead(2);
 
     // All are upgraded, so the cluster version is raised.
     upgrade.replace(2, Cluster::stop, newer());
-    until_it_is(|| upgrade.editions(), |cluster_versions| *cluster_versions == [to; 3]);
-    until_it_is(|| upgrade.work.keeps_a_trace(), |is_kept| *is_kept);
+    until_it_is(|| upgrade.cluster_versions(), |cluster_versions| *cluster_versions == [to; 3]);
     upgrade.compare("all-new");
     upgrade.check_backup(&first);
 

@@ -53,7 +53,7 @@ func main() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	defer cancel()
-	for _, one := range append(all, scenario{"holding", holding}) {
+	for _, one := range append(all, scenario{"holding", holding}, scenario{"candidate", candidate}) {
 		if one.name == os.Args[2] {
 			one.run(&server{dial(os.Args[1]), os.Args[1], ctx})
 			fmt.Println("ok", one.name)

@@ -20,6 +20,6 @@ worker.addNamedOrchestrator("order", async function* (context) {
 });
 await worker.start();
 
-const state = await client.waitForOrchestrationCompletion(await client.scheduleNewOrchestration("order"), true, 60);
+const state = await client.waitForOrchestrationCompletion(await client.scheduleNewOrchestration("order"), true, 200);
 assert.deepEqual([state.serializedOutput, releases], ["1", []], state.failureDetails?.message);
 process.exit(0);

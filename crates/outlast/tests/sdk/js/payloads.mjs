@@ -13,7 +13,7 @@ const { EntityInstanceId, OrchestrationStatus, NoOpLogger, TaskHubGrpcClient, Ta
   require("@microsoft/durabletask-js");
 
 const BYTES = 3 << 20;
-const DEADLINE_SECONDS = 60;
+const DEADLINE_SECONDS = 200;
 
 const digest = (text) => createHash("sha256").update(text).digest("hex");
 

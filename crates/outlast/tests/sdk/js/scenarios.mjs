@@ -19,7 +19,7 @@ const {
   VersionFailureStrategy, VersionMatchStrategy, terminateOptions, whenAll, whenAny,
 } = require("@microsoft/durabletask-js");
 
-const DEADLINE_SECONDS = 30;
+const DEADLINE_SECONDS = 100;
 const scenarios = {};
 
 const counts = { calls: 0, kills: 0 };

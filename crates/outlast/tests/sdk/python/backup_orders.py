@@ -53,7 +53,7 @@ def totals(ctx, _):
 
 
 def output_of(hub, instance):
-    state = hub.wait_for_orchestration_completion(instance, timeout=100)
+    state = hub.wait_for_orchestration_completion(instance, timeout=200)
     state.raise_if_failed()
     return json.loads(state.serialized_output)
 
@@ -62,6 +62,8 @@ def place(hub):
     closed = threading.Thread(target=sys.stdin.read, daemon=True)
     closed.start()
     for number in range(ORDERS_MAX):
+        # The pace falls, or a slow test would get more orders and become slower still.
+        closed.join(number * 0.01)
         if not closed.is_alive():
             return
         hub.schedule_new_orchestration(order, input=number, instance_id=f"order-{number}")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import grpc
 
-TIMEOUT = 60
+TIMEOUT = 200
 
 
 def refusal(call: Callable[[], object]) -> str:

@@ -142,10 +142,10 @@ def refusals_are_clear_and_bounded() -> None:
         assert stream.makefile().readline().startswith("HTTP/1.1 413")
 
 
-def an_array_stands_for_an_object_only_on_released_routes() -> None:
+def an_array_does_not_stand_for_an_object() -> None:
     status, problem = http("POST", "/api/v1/hubs/default/backup/diff", '{"source": []}')
     assert (status, problem["detail"]) == (422, "body.source must be a JSON object, not an array"), problem
-    assert http("POST", "/api/v1/hubs", '{"name": "positional", "partitions": 1, "placement": []}')[0] == 201
+    assert http("POST", "/api/v1/hubs", '{"name": "positional", "partitions": 1, "placement": []}')[0] == 422
     assert http("POST", "/api/v1/hubs/default/instances", '{"name": "idle", "input": [[]]}')[0] < 300
 
 
@@ -164,4 +164,4 @@ with worker(channel=grpc.insecure_channel(GRPC, compression=grpc.Compression.Gzi
 an_exact_hub_name_wins()
 bodies_and_ids_are_accepted_as_by_azure()
 refusals_are_clear_and_bounded()
-an_array_stands_for_an_object_only_on_released_routes()
+an_array_does_not_stand_for_an_object()

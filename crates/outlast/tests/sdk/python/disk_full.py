@@ -7,6 +7,7 @@ A refusal must be a clear one: RESOURCE_EXHAUSTED or UNAVAILABLE with a message 
 Not here: filling the disk.
 """
 
+import secrets
 import sys
 import uuid
 
@@ -15,12 +16,13 @@ from durabletask.client import TaskHubGrpcClient
 
 REFUSALS = (grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.UNAVAILABLE)
 ATTEMPTS_MAX = 100_000
+INPUT = secrets.token_hex(50_000)
 
 
 def start(client, instance):
     """Whether it was accepted."""
     try:
-        client.schedule_new_orchestration("nobody runs this", instance_id=instance, input="x" * 100_000)
+        client.schedule_new_orchestration("nobody runs this", instance_id=instance, input=INPUT)
         return True
     except grpc.RpcError as error:
         assert error.code() in REFUSALS, f"{error.code()}: {error.details()}"

@@ -62,7 +62,8 @@ def main() -> None:
         all_suspended.set()
         until("the valid events arrive", lambda: accepted == set(IDS) - {"bad"})
         assert arrivals[1] - arrivals[0] >= 2, "no partition may send before Retry-After has passed"
-        letters = until("a dead letter", lambda: json.loads(node.cli("events dead grid -o json").stdout)["letters"])
+        listing = "events dead-letters grid -o json"
+        letters = until("a dead letter", lambda: json.loads(node.cli(listing).stdout)["letters"])
         assert [letter["event"]["subject"] for letter in letters] == ["bad"]
         events = node.api("hubs/default/events")["events"]
         assert len({event["partitionkey"] for event in events}) == 2

@@ -32,7 +32,7 @@ turns = (item.orchestratorRequest.instanceId for item in items if item.HasField(
 handed = [next(turns)]
 
 asked = [pb.GetInstanceRequest(instanceId=instance, getInputsAndOutputs=True) for instance in IDS * 2]
-reads = [client.GetInstance.future(request, timeout=90) for request in asked]
+reads = [client.GetInstance.future(request, timeout=200) for request in asked]
 while reads:
     assert reads.pop(0).result().orchestrationState.input.value == INPUT
 

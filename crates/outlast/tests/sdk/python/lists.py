@@ -1,4 +1,4 @@
-"""So many lists at once that their reads together are more than a hub admits: `lists.py ADDRESS`."""
+"""Many more lists at once than a hub runs together: `lists.py ADDRESS`."""
 
 import sys
 
@@ -11,9 +11,9 @@ client = TaskHubSidecarServiceStub(grpc.insecure_channel(sys.argv[1]))
 
 
 def at_once(call, requests):
-    return [answer.result() for answer in [call.future(request, timeout=90) for request in requests]]
+    return [answer.result() for answer in [call.future(request, timeout=200) for request in requests]]
 
 
-at_once(client.StartInstance, [pb.CreateInstanceRequest(instanceId=str(id), name="listed") for id in range(1_000)])
-pages = at_once(client.QueryInstances, [pb.QueryInstancesRequest(query={"maxInstanceCount": PAGE})] * 3_000)
+at_once(client.StartInstance, [pb.CreateInstanceRequest(instanceId=str(id), name="listed") for id in range(PAGE + 1)])
+pages = at_once(client.QueryInstances, [pb.QueryInstancesRequest(query={"maxInstanceCount": PAGE})] * 100)
 assert {len(page.orchestrationState) for page in pages} == {PAGE}

@@ -24,7 +24,7 @@ from durabletask import history, task
 from durabletask.client import OrchestrationStatus, TaskHubGrpcClient
 from durabletask.worker import ConcurrencyOptions, TaskHubGrpcWorker
 
-DEADLINE = 120
+DEADLINE = 200
 PARCELS = 3
 
 

@@ -27,7 +27,7 @@ from durabletask.client import OrchestrationQuery, OrchestrationStatus, TaskHubG
 from durabletask.internal import orchestrator_service_pb2 as pb
 from durabletask.worker import TaskHubGrpcWorker
 
-DEADLINE = 30
+DEADLINE = 100
 SCENARIOS = {}
 
 

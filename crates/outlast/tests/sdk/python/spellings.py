@@ -32,9 +32,9 @@ def check_schedule(node: Node) -> None:
 
 def check_cluster_file(node: Node) -> None:
     file, table = node.directory / "cluster.toml", "[hubs.default.lease]"
-    file.write_text(f"{table}\r\nother_apps = 'Stand-By'\r\nsilence_max = 00:00:42", "utf-16")
+    file.write_text(f"{table}\r\nother_apps = 'Stand-By'\r\nfailover_timeout = 00:00:42", "utf-16")
     node.cli("cluster apply cluster.toml --plan", node.cli("cluster apply cluster.toml -o ids").stdout.strip())
-    file.write_text(f"{table}\nother_apps = 'stand_by'\nsilence_max = '42s'")
+    file.write_text(f"{table}\nother_apps = 'stand_by'\nfailover_timeout = '42s'")
     assert "nothing to change" in node.cli("cluster apply cluster.toml").stderr
 
 

@@ -11,6 +11,7 @@ impl Matcher {
     /// Drops all state of a partition except occupied worker slots.
     pub(in crate::dispatch) fn reset(&mut self, partition: PartitionId) {
         self.overflowed.remove(&partition);
+        self.tenants.forget_dropped(partition);
         self.evict_sticky_workers(|sticky_worker| sticky_worker.partition == partition);
         self.recent_sticky_workers.clear();
         let gone = self.items.ids_where(|item| item.partition == partition);

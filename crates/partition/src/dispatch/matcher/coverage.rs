@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use engine::catalog::{LogPosition, OpenWork, Party};
+use engine::catalog::{LeaseOwner, LogPosition};
 use engine::id::PartitionId;
+use engine::partition::view::OpenWork;
 
-use super::{Kind, LaneKey, Matcher, State, Whose};
+use super::{Kind, LaneKey, Matcher, State, WorkerFilter};
 use crate::dispatch::size::SizeCheck;
 
 /// A query to a partition's leader, which fills in the result fields and returns it.
@@ -43,10 +44,10 @@ pub struct WorkerCoverage {
     /// Result: the partition's commit position.
     #[prost(message, optional, tag = "10")]
     pub committed: Option<LogPosition>,
-    /// Asks about work item sizes instead. A cluster version 4 leader drops it.
+    /// Asks about work item sizes instead.
     #[prost(message, optional, tag = "130")]
     pub size: Option<SizeCheck>,
-    /// Asks for the work available to the site and app instead. A cluster version 5 leader drops it.
+    /// Asks for the work available to the site and app instead.
     #[prost(message, optional, tag = "140")]
     pub backlog: Option<WorkCounts>,
 }
@@ -104,10 +105,12 @@ impl From<Kind> for NeededKind {
 }
 
 impl Matcher {
-    fn count_work(&self, partition: PartitionId, party: Party<'_>, counts: &mut WorkCounts) {
+    fn count_work(&self, partition: PartitionId, lease_owner: LeaseOwner<'_>, counts: &mut WorkCounts) {
         let items = self.items.values().filter(|item| item.partition == partition);
         let lanes = items.filter_map(|item| self.lanes.key(item.lane));
-        for (lane, _) in lanes.filter(|(lane, _)| lane.whose.includes(party.site, party.app)) {
+        for (lane, _) in
+            lanes.filter(|(lane, _)| lane.worker_filter.includes(lease_owner.site, lease_owner.app))
+        {
             match lane.kind {
                 Kind::Turn => counts.orchestrations += 1,
                 Kind::Activity => counts.activities += 1,
@@ -122,7 +125,11 @@ impl Matcher {
             return self.report_size_limits(partition, check);
         }
         if let Some(counts) = &mut coverage.backlog {
-            return self.count_work(partition, Party { site: &coverage.site, app: &coverage.app }, counts);
+            return self.count_work(
+                partition,
+                LeaseOwner { site: &coverage.site, app: &coverage.app },
+                counts,
+            );
         }
         let mut needed: BTreeSet<Needed> = std::mem::take(&mut coverage.needed).into_iter().collect();
         for item in self.items.values().filter(|item| item.partition == partition) {
@@ -132,11 +139,11 @@ impl Matcher {
             let kind = NeededKind::from(*kind).into();
             needed.insert(Needed { kind, name: name.clone(), version: version.clone() });
         }
-        let party = Party { site: &coverage.site, app: &coverage.app };
-        coverage.has_workers = self.lanes.has_workers_of(&Whose::from(party));
+        let lease_owner = LeaseOwner { site: &coverage.site, app: &coverage.app };
+        coverage.has_workers = self.lanes.has_workers_of(&WorkerFilter::from(lease_owner));
         needed.retain(|Needed { name, version, kind }| {
             let kind = NeededKind::try_from(*kind).unwrap_or(NeededKind::Orchestration).into();
-            !self.lanes.is_taken_by(&self.whose_of(party, kind, name), (kind, name, version))
+            !self.lanes.is_taken_by(&self.worker_filter_of(lease_owner, kind, name), (kind, name, version))
         });
         coverage.needed = needed.into_iter().collect();
     }

@@ -13,6 +13,7 @@ use runtime::transport::frame::{Quota, Quotas};
 
 use super::{LaneId, Matcher, Timer};
 use crate::dispatch::quota::{Coordinator, ISOLATION, Ledger, PERMIT_LEASE};
+use crate::dispatch::tenancy::OrderingTags;
 
 /// How long a peak of demand is reported, so that sequential activities need not wait for permits.
 const PEAK_FOR: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ impl Share {
 
 #[derive(Debug, Default)]
 pub(super) struct Limits {
-    version: u64,
+    pub(super) version: u64,
     item_bytes_max: Option<u32>,
     shares: BTreeMap<Arc<str>, Share>,
     coordinator: Coordinator,
@@ -77,6 +78,10 @@ impl Limits {
     pub(super) fn timeout(&self, name: &str) -> Option<Duration> {
         self.shares.get(name)?.limit.timeout_ms.map(Duration::from_millis)
     }
+
+    pub(super) fn heartbeat_timeout(&self, name: &str) -> Option<Duration> {
+        self.shares.get(name)?.limit.heartbeat_timeout_ms.map(Duration::from_millis)
+    }
 }
 
 impl Matcher {
@@ -85,7 +90,11 @@ impl Matcher {
         if limits.version <= self.limits.version {
             return;
         }
-        (self.limits.version, self.limits.item_bytes_max) = (limits.version, limits.item_bytes_max);
+        self.set_ordering_tags(OrderingTags::of(limits));
+        self.change_backup_rule(|matcher| {
+            (matcher.limits.version, matcher.limits.item_bytes_max) = (limits.version, limits.item_bytes_max);
+            matcher.after_backup.names = limits.after_backup().map(str::to_owned).collect();
+        });
         let before: Vec<Arc<str>> = self.limits.shares.keys().cloned().collect();
         let is_kept = |name: &str| name == ISOLATION || limits.activities.iter().any(|it| it.name == name);
         self.limits.shares.retain(|name, _| is_kept(name));
@@ -128,7 +137,11 @@ impl Matcher {
     /// Whether any activity can time out.
     pub(in crate::dispatch) fn has_timeouts(&self) -> bool {
         self.options.activity_max.is_some()
-            || self.limits.shares.values().any(|it| it.limit.timeout_ms.is_some())
+            || self
+                .limits
+                .shares
+                .values()
+                .any(|it| it.limit.timeout_ms.or(it.limit.heartbeat_timeout_ms).is_some())
     }
 
     /// `is_shared`: other nodes dispatch to the hub's workers too.
@@ -216,7 +229,7 @@ impl Matcher {
         }
     }
 
-    pub(in crate::dispatch) fn refresh_quotas_locally(&mut self) {
+    fn refresh_quotas_locally(&mut self) {
         let usage = self.usage();
         let granted = self.grant(None, &usage);
         self.limits.request = None;
@@ -227,7 +240,9 @@ impl Matcher {
         let (mut usage, mut is_needed) = (Vec::new(), false);
         for (name, share) in self.limits.shares.iter_mut().filter(|(_, share)| share.is_throttled()) {
             let lanes = self.lanes.of_quota(name);
-            let served = lanes.iter().filter(|id| self.lanes.key(**id).is_some_and(|(_, taken)| taken));
+            let served = lanes
+                .iter()
+                .filter(|id| self.lanes.key(**id).is_some_and(|(key, taken)| taken && !key.awaits_backup()));
             let waiting: usize = served.map(|id| self.lanes.length(*id)).sum();
             let waiting = u32::try_from(waiting).unwrap_or(u32::MAX);
             share.note_demand(share.running.saturating_add(waiting), self.now);

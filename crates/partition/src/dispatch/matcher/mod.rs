@@ -11,10 +11,13 @@
 //! Out --(abandoned)--> Delayed      Answered --(unanswered)--> Delayed     Delayed --(tick)--> Waiting
 //! ```
 
+mod after_backup;
 mod batch_pace;
+mod cancellation;
 mod cleanup;
 mod coverage;
 mod eviction;
+mod heartbeats;
 mod holding;
 mod isolation;
 mod limits;
@@ -26,13 +29,16 @@ mod sizes;
 mod status;
 mod sticky;
 mod takeover;
+mod tenants;
 mod timeouts;
 mod unresponsive;
 
+pub use after_backup::{BackupBatch, BackupWait};
 pub use coverage::{Needed, NeededKind, WorkCounts, WorkerCoverage};
 pub use reassignment::NAME_OMITTED;
 pub use status::{AbandonedItem, ItemStatus, Load, Stage};
 pub use takeover::UNCONFIRMED_MAX;
+pub use tenants::TenantBacklog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,16 +46,21 @@ use std::time::Duration;
 
 use engine::catalog::{ActivityLimit, LeasePolicy, WorkerGrant};
 use engine::id::{Epoch, PartitionId};
+use engine::partition::command::ActivityKey;
 
+use self::after_backup::AfterBackup;
 use self::batch_pace::BatchPace;
+use self::cancellation::Cancellation;
+use self::heartbeats::Heartbeat;
 use self::isolation::{Departure, Isolation};
 use self::limits::Limits;
 use self::sticky::{RecentStickyWorkers, StickyWorker};
 use self::takeover::{Inheritance, Takeover};
+use self::tenants::Tenants;
 use self::timeouts::Timer;
-use super::fair_queue::Place;
-use super::filter::{Eligibility, Trusted, Whose};
-use super::lanes::{ClassId, End, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
+use super::filter::{Eligibility, WorkerFilter};
+use super::lane_queue::{End, Position, Share};
+use super::lanes::{ClassId, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
 use super::offer::{Ended, Kind, Offer, PerKind, Work, WorkName};
 use super::options::Options;
 use super::quota::ISOLATION;
@@ -88,8 +99,18 @@ pub(super) struct Assignment {
     pub(super) is_cached: bool,
     /// Turns assigned to the worker, including this one. 0 for other work.
     pub(super) turns_held: u32,
-    /// The activity exceeded this timeout, and is failed instead of delivered.
-    pub(super) timed_out: Option<Duration>,
+    /// Set if the activity is failed instead of delivered.
+    pub(super) verdict: Option<Verdict>,
+}
+
+/// Why an activity fails without a result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It exceeded this timeout.
+    TimedOut(Duration),
+    /// It exceeded this heartbeat timeout.
+    Silent(Duration),
+    Cancelled,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,13 +123,15 @@ enum State {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Item {
     partition: PartitionId,
     work: Arc<Work>,
     hash: WorkHash,
     lane: LaneId,
+    share: Share,
     /// Position in its lane while waiting.
-    place: Place,
+    place: Position,
     offered: Duration,
     state: State,
     attempts: u32,
@@ -125,6 +148,8 @@ struct Item {
     sticky_worker: Option<StreamId>,
     /// It was offered again since it was last built.
     again: bool,
+    /// The entry that scheduled this activity is known to be restorable.
+    is_restorable: bool,
 }
 
 #[derive(Debug)]
@@ -175,11 +200,17 @@ pub(super) struct Matcher {
     owners: BTreeMap<PartitionId, Owner>,
     /// Determines which work non-owner workers may take.
     policy: LeasePolicy,
+    /// This node's site.
+    site: String,
     /// The policy's grants, shared between lanes.
     grants: Arc<[WorkerGrant]>,
     /// Invariant: the number of hand-outs of each kind.
     handed_out: PerKind<usize>,
     limits: Limits,
+    tenants: Tenants,
+    heartbeats: BTreeMap<ActivityKey, Heartbeat>,
+    cancellations: BTreeMap<ItemId, Cancellation>,
+    after_backup: AfterBackup,
     isolation: Option<Isolation>,
     /// Items in restricted lanes, and since when the restriction has blocked each.
     restricted: BTreeMap<ItemId, Duration>,
@@ -227,6 +258,11 @@ impl Matcher {
     pub(super) fn take_actions(&mut self) -> Vec<Action> {
         let missed = self.lanes.take_missed().into_iter().map(Action::Refill);
         self.actions.extend(missed);
+        for action in &self.actions {
+            if let Action::Refill(partition) = action {
+                self.tenants.forget_dropped(*partition);
+            }
+        }
         std::mem::take(&mut self.actions)
     }
 
@@ -240,22 +276,36 @@ impl Matcher {
     /// Adds an item. If it already exists, only notes that it was offered again.
     pub(super) fn offer(&mut self, offer: Offer) {
         let name = offer.work.name();
-        let (hash, position) = (self.by_work.hash(name), name.position);
+        let hash = self.by_work.hash(name);
         if let Some(item) = self.find_hashed(name, hash).and_then(|id| self.items.get_mut(&id)) {
             item.again = true;
             return;
         }
-        let lane = self.join_lane(&offer);
-        if !self.make_room(lane, offer.partition) {
+        let (lane, share) = (self.join_lane(&offer), self.tenants.share_of(&offer));
+        if !self.make_room(lane, offer.partition, share) {
+            self.tenants.count_dropped((offer.partition, share), name.kind, offer.tenancy.as_deref());
             return self.lanes.leave_lane(lane);
         }
-        let sticky_worker = if name.kind == Kind::Turn { self.take_sticky_worker(hash) } else { None };
+        let id = self.insert(offer, hash, lane, share);
+        if self.takeovers.is_empty() && self.inherited.is_empty() {
+            self.place(id, End::Back);
+        } else {
+            self.place_unless_running(id);
+        }
+    }
+
+    /// The caller must place the new item.
+    fn insert(&mut self, offer: Offer, hash: WorkHash, lane: LaneId, share: Share) -> ItemId {
+        let WorkName { kind, position, .. } = offer.work.name();
+        self.tenants.join(share, kind, offer.tenancy.as_deref());
+        let sticky_worker = if kind == Kind::Turn { self.take_sticky_worker(hash) } else { None };
         let item = Item {
             partition: offer.partition,
             work: Arc::new(offer.work),
             hash,
             lane,
-            place: Place::default(),
+            share,
+            place: Position::default(),
             offered: self.now,
             state: State::Waiting,
             attempts: 0,
@@ -266,14 +316,11 @@ impl Matcher {
             avoid: None,
             sticky_worker,
             again: false,
+            is_restorable: false,
         };
         let id = self.items.insert(item);
         self.by_work.insert(hash, position, id);
-        if self.takeovers.is_empty() && self.inherited.is_empty() {
-            self.place(id, End::Back);
-        } else {
-            self.place_unless_running(id);
-        }
+        id
     }
 
     fn join_lane(&mut self, offer: &Offer) -> LaneId {
@@ -284,12 +331,12 @@ impl Matcher {
         {
             return lane;
         }
-        let owner = self.whose(partition, kind, name);
+        let owner = self.worker_filter(partition, kind, name);
         let key = LaneKey {
             kind,
             name: name.to_owned(),
             version: version.to_owned(),
-            whose: owner,
+            worker_filter: owner,
             restriction: None,
         };
         let lane = self.lanes.join_lane(key);
@@ -306,6 +353,10 @@ impl Matcher {
         if !self.is_owner_epoch(id, epoch) {
             self.void(id);
             self.free(hand_out);
+            return false;
+        }
+        if self.cancellations.contains_key(&id) {
+            self.pass(hand_out);
             return false;
         }
         let sequence = self.id();
@@ -548,6 +599,7 @@ impl Matcher {
             self.evict_sticky_workers(|sticky_worker| sticky_worker.until <= now);
             self.recent_sticky_workers.expire(now);
             self.prune_inherited();
+            self.prune_heartbeats();
             self.check_responsiveness();
             self.recall_slow_work();
             self.check_activity_timeouts();
@@ -570,6 +622,7 @@ impl Matcher {
             && self.recent_sticky_workers.is_empty()
             && self.restricted.is_empty()
             && self.takeovers.is_empty()
+            && self.heartbeats.is_empty()
             && self.rejecting.is_empty());
         let check = is_busy.then_some(self.next_check);
         match (delayed, check) {
@@ -643,6 +696,10 @@ impl Matcher {
 
     /// Hands a waiting item to a free worker, or puts it in its lane.
     fn place(&mut self, id: ItemId, end: End) {
+        if !self.cancellations.is_empty() && self.place_cancelled(id).is_some() {
+            return;
+        }
+        self.apply_backup_rule(id);
         let Some(Item { lane, avoid, sticky_worker, hash, .. }) = self.items.get(&id) else { return };
         let (lane, avoid) = (*lane, *avoid);
         let sticky_worker = sticky_worker
@@ -655,9 +712,7 @@ impl Matcher {
                     self.limits.activate(self.now);
                 }
                 if let Some(item) = self.items.get_mut(&id) {
-                    // An instance has only one turn or batch.
-                    let flow = (item.work.kind() == Kind::Activity).then_some(item.hash);
-                    item.place = self.lanes.wait(lane, id, end, flow);
+                    item.place = self.lanes.wait(lane, id, end, self.tenants.claimant(item));
                 }
             }
         }
@@ -734,7 +789,7 @@ impl Matcher {
             attempt,
             is_cached: continues,
             turns_held,
-            timed_out: None,
+            verdict: None,
         })
     }
 
@@ -796,6 +851,9 @@ impl Matcher {
         self.by_work.remove(item.hash, item.work.name().position, id);
         self.restricted.remove(&id);
         self.held_turns.remove(&id);
+        self.cancellations.remove(&id);
+        self.tenants.leave(&item);
+        self.after_backup.forget(item.partition, id);
         match item.state {
             State::Waiting => self.lanes.withdraw(item.lane, item.place),
             State::Delayed { due } => {

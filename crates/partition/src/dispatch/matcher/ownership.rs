@@ -3,37 +3,25 @@
 //! When the owner changes, delivered turns and batches are invalidated and requeued for the new owner.
 //! Running activities continue, because their results are accepted under any owner.
 
-use std::sync::Arc;
-
-use engine::catalog::{LeasePolicy, Party, PlaceRule};
+use engine::catalog::{LeaseOwner, LeasePolicy};
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 
-use super::{End, Item, ItemId, Kind, LaneKey, Matcher, Owner, State, Trusted, Whose};
+use super::{End, Item, ItemId, Kind, LaneKey, Matcher, Owner, State, WorkerFilter};
 
 impl Matcher {
     /// The workers that may take this work of a partition.
-    pub(super) fn whose(&self, partition: PartitionId, kind: Kind, name: &str) -> Whose {
-        let owner = self.owners.get(&partition).map_or(Party { site: "", app: "" }, Owner::party);
-        self.whose_of(owner, kind, name)
+    pub(super) fn worker_filter(&self, partition: PartitionId, kind: Kind, name: &str) -> WorkerFilter {
+        let owner = self.owners.get(&partition).map_or(LeaseOwner { site: "", app: "" }, Owner::lease_owner);
+        self.worker_filter_of(owner, kind, name)
     }
 
     /// The workers that may take this work of a partition that `owner` owns.
-    pub(super) fn whose_of(&self, owner: Party<'_>, kind: Kind, name: &str) -> Whose {
-        if self.policy.is_every_sites() {
-            return Whose::default();
+    pub(super) fn worker_filter_of(&self, owner: LeaseOwner<'_>, kind: Kind, name: &str) -> WorkerFilter {
+        let mut filter = WorkerFilter::of_work((&self.policy, &self.grants), owner, kind, name);
+        if self.policy.is_every_sites() && filter.site.is_none() {
+            filter.first = Some(self.site.clone());
         }
-        let audience = Whose::from(owner);
-        if kind != Kind::Activity {
-            return audience;
-        }
-        let (first, site) = match self.policy.place_of(name) {
-            (PlaceRule::Owner, _) => return audience,
-            (PlaceRule::PreferOwner, _) => (audience.site, None),
-            (PlaceRule::EverySite, _) => (None, None),
-            (PlaceRule::OneSite, site) => (None, Some(site.to_owned())),
-        };
-        let trusted = Trusted { home: owner.site.to_owned(), grants: Arc::clone(&self.grants) };
-        Whose { app: audience.app, first, site, trusted: Some(trusted) }
+        filter
     }
 
     /// Whether `epoch` belongs to the owner known here. Briefly false between an ownership change and the
@@ -62,6 +50,11 @@ impl Matcher {
         self.owners.get(&partition).map(|owner| owner.epoch)
     }
 
+    /// Sets this node's site, whose workers go first if every site works.
+    pub(in crate::dispatch) fn locate(&mut self, site: &str) {
+        site.clone_into(&mut self.site);
+    }
+
     /// Updates which work other sites' workers may take. Delivered items are unaffected.
     pub(in crate::dispatch) fn allow(&mut self, policy: &LeasePolicy) {
         if self.policy != *policy {
@@ -72,7 +65,7 @@ impl Matcher {
     }
 
     /// Moves the selected items to their current lanes, and returns them with their states.
-    fn move_lanes(&mut self, moves: impl Fn(&Item) -> bool) -> Vec<(ItemId, State)> {
+    pub(super) fn move_lanes(&mut self, moves: impl Fn(&Item) -> bool) -> Vec<(ItemId, State)> {
         self.recent_lanes.clear();
         let of = self.items.ids_where(moves).into_iter();
         let of: Vec<(ItemId, State)> = of.filter_map(|id| Some((id, self.items.get(&id)?.state))).collect();
@@ -94,7 +87,8 @@ impl Matcher {
             return;
         };
         let Some((key, _)) = self.lanes.key(lane) else { return };
-        let key = LaneKey { whose: self.whose(partition, key.kind, &key.name), ..key.clone() };
+        let key =
+            LaneKey { worker_filter: self.worker_filter(partition, key.kind, &key.name), ..key.clone() };
         let joined = self.lanes.join_lane(key);
         self.lanes.leave_lane(lane);
         if let Some(item) = self.items.get_mut(&id) {

@@ -19,8 +19,10 @@ impl Matcher {
         let lane = self.lanes.join_lane(key);
         self.lanes.leave_lane(std::mem::replace(&mut item.lane, lane));
         match restriction {
-            Some(_) => self.restricted.insert(id, self.now),
-            None => self.restricted.remove(&id),
+            Some(Restriction::Isolated | Restriction::Responsive | Restriction::Large { .. }) => {
+                self.restricted.insert(id, self.now)
+            }
+            Some(Restriction::Backup) | None => self.restricted.remove(&id),
         };
     }
 
@@ -34,7 +36,7 @@ impl Matcher {
                 Some(Restriction::Isolated) => is_served.then(|| item.isolation_bound()),
                 Some(Restriction::Responsive) => (!is_served).then_some(Duration::ZERO),
                 Some(Restriction::Large { .. }) => (!is_served).then_some(RECONNECT_WITHIN),
-                None => None,
+                Some(Restriction::Backup) | None => None,
             };
             match timeout {
                 Some(timeout) if *since + timeout <= self.now => lifted.push((*id, item.lane, item.place)),
@@ -65,7 +67,7 @@ impl Matcher {
     /// Fills in the limits of the partition's workers or, while it has none, of the last one that left.
     pub(super) fn report_size_limits(&self, partition: PartitionId, check: &mut SizeCheck) {
         check.declared_limit = self.sizes.declared_limit as u64;
-        let connected = self.lanes.size_limits(&self.whose(partition, Kind::Turn, ""));
+        let connected = self.lanes.size_limits(&self.worker_filter(partition, Kind::Turn, ""));
         let last = self.last_size_limit.filter(|_| connected.is_empty());
         for limit in connected.into_iter().chain(last) {
             let bytes = limit.bytes(self.item_bytes_max()) as u64;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::id::InstanceId;
 
 use super::{Item, Matcher, State};
-use crate::dispatch::filter::Whose;
+use crate::dispatch::filter::WorkerFilter;
 use crate::dispatch::lanes::LaneKey;
 use crate::dispatch::offer::{Kind, PerKind, WorkName};
 
@@ -23,8 +23,9 @@ pub struct ItemStatus {
     pub name: String,
     /// Its version, or "".
     pub version: String,
-    /// Whose workers may take it.
-    pub whose: Whose,
+    /// The workers that may take it.
+    #[serde(rename = "whose")]
+    pub worker_filter: WorkerFilter,
     /// Workers that would accept it if they belonged to the owner.
     pub standing_by: usize,
     /// What it waits for.
@@ -44,6 +45,8 @@ pub enum Stage {
     Slot,
     /// The activity's concurrency or rate limit.
     Limited,
+    /// The backup of the entry that scheduled it.
+    Backup,
     /// Its turn among the items that are suspected of crashing workers.
     Isolation,
     /// The end of its backoff.
@@ -110,6 +113,7 @@ impl Matcher {
         let (key, taken) = self.lanes.key(item.lane)?;
         let stage = match item.state {
             State::Waiting if !taken => Stage::NoWorker,
+            State::Waiting if key.awaits_backup() => Stage::Backup,
             State::Waiting if key.is_isolated() => Stage::Isolation,
             State::Waiting if self.lanes.is_blocked(item.lane) => Stage::Limited,
             State::Waiting => Stage::Slot,
@@ -120,7 +124,7 @@ impl Matcher {
             kind: key.kind,
             name: key.name.clone(),
             version: key.version.clone(),
-            whose: key.whose.clone(),
+            worker_filter: key.worker_filter.clone(),
             standing_by: self.lanes.standing_by(key),
             stage,
             given_back: item.given_back,

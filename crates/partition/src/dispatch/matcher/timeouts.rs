@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Action, DeliveryId, ItemId, Kind, LaneId, Matcher, Restriction, StreamId};
+use super::{Action, DeliveryId, ItemId, Kind, LaneId, Matcher, Restriction, StreamId, Verdict};
 
 /// Stands for the worker of a hand-out that only records a failure. Real ids start at 1.
 const NO_WORKER: StreamId = StreamId(0);
@@ -59,17 +59,17 @@ impl Matcher {
         let mut late = Vec::new();
         for (stream, _, hand_out) in delivered {
             let is_oldest = std::mem::replace(&mut previous, stream) != stream;
-            late.extend(self.run_timer(hand_out, is_oldest).map(|timeout| (hand_out, stream, timeout)));
+            late.extend(self.run_timer(hand_out, is_oldest).map(|verdict| (hand_out, stream, verdict)));
         }
         self.streams.values_mut().for_each(|stream| stream.queued_from = None);
         for id in late.iter().map(|(_, stream, _)| *stream).collect::<BTreeSet<_>>() {
             self.reclassify(id, |profile| profile.is_stalled = true);
         }
-        late.into_iter().for_each(|(hand_out, stream, timeout)| self.time_out(hand_out, stream, timeout));
+        late.into_iter().for_each(|(hand_out, stream, verdict)| self.time_out(hand_out, stream, verdict));
     }
 
-    /// Updates a delivery's timer, and returns the timeout if it has run or been blocked for that long.
-    fn run_timer(&mut self, hand_out: DeliveryId, is_oldest: bool) -> Option<Duration> {
+    /// Updates a delivery's timer, and returns the timeout that it has exceeded while running or blocked.
+    fn run_timer(&mut self, hand_out: DeliveryId, is_oldest: bool) -> Option<Verdict> {
         let out = self.hand_outs.get_mut(&hand_out)?;
         let stream = self.streams.get(&out.stream)?;
         let is_behind = stream.queued_from.is_some_and(|first| out.sequence >= first);
@@ -81,10 +81,11 @@ impl Matcher {
             out.timer = Timer::Running { since };
         }
         let timeout = out.quota.as_deref().and_then(|name| self.limits.timeout(name));
-        timeout.or(self.options.activity_max).filter(|timeout| since + *timeout <= self.now)
+        let timeout = timeout.or(self.options.activity_max).filter(|timeout| since + *timeout <= self.now);
+        timeout.map(Verdict::TimedOut).or_else(|| self.missed_heartbeat(hand_out, since))
     }
 
-    fn time_out(&mut self, hand_out: DeliveryId, stream: StreamId, timeout: Duration) {
+    fn time_out(&mut self, hand_out: DeliveryId, stream: StreamId, verdict: Verdict) {
         let is_running = self.hand_outs.get(&hand_out).is_some_and(|out| out.timer != Timer::Queued);
         let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get(&id)?))) else {
             if is_running {
@@ -92,10 +93,10 @@ impl Matcher {
             }
             return;
         };
-        if item.timeouts > 0 {
+        if item.timeouts > 0 || self.cancellations.contains_key(&id) {
             if is_running {
                 self.expire(hand_out);
-                self.fail_timed_out(id, timeout);
+                self.fail(id, verdict);
             }
             return;
         }
@@ -146,9 +147,9 @@ impl Matcher {
     }
 
     /// Has the partition fail the activity, without waiting for a free slot.
-    fn fail_timed_out(&mut self, id: ItemId, timeout: Duration) {
+    pub(super) fn fail(&mut self, id: ItemId, verdict: Verdict) {
         if let Some(mut assignment) = self.begin_delivery(id, NO_WORKER, None) {
-            assignment.timed_out = Some(timeout);
+            assignment.verdict = Some(verdict);
             self.actions.push(Action::Assign(assignment));
         }
     }

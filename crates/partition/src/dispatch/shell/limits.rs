@@ -1,5 +1,6 @@
 //! The calls with which the node and its peers apply and coordinate a hub's limits.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use engine::catalog::HubLimits;
@@ -7,8 +8,9 @@ use engine::id::NodeId;
 use runtime::transport::frame::Quotas;
 
 use super::Dispatch;
-use crate::dispatch::matcher::{DeliveryId, Matcher};
+use crate::dispatch::matcher::{DeliveryId, Matcher, TenantBacklog};
 use crate::dispatch::quota::Coordinator;
+use crate::dispatch::tenancy::OrderingTags;
 
 impl Dispatch {
     /// Applies the limits from the catalog. An outdated copy is ignored.
@@ -16,7 +18,18 @@ impl Dispatch {
         self.change_now(|matcher| {
             matcher.set_limits(limits);
             self.0.has_timeouts.store(matcher.has_timeouts(), Ordering::Relaxed);
+            self.0.has_ordering_tags.store(matcher.ordering_tags().is_some(), Ordering::Relaxed);
         });
+    }
+
+    /// The tags whose values an offer must carry.
+    pub(crate) fn ordering_tags(&self) -> Option<Arc<OrderingTags>> {
+        self.0.has_ordering_tags.load(Ordering::Relaxed).then(|| self.lock().matcher.ordering_tags())?
+    }
+
+    /// The work of the partitions that this node leads, by tenant and priority.
+    pub fn tenant_backlogs(&self) -> Vec<TenantBacklog> {
+        self.change_now(|matcher| matcher.tenant_backlogs())
     }
 
     /// Whether any activity can time out.
@@ -48,11 +61,6 @@ impl Dispatch {
     /// Applies the coordinator's reply.
     pub fn quotas_granted(&self, reply: &Quotas) {
         self.change_now(|matcher| matcher.quotas_granted(reply));
-    }
-
-    /// Renews quotas without a coordinator.
-    pub fn refresh_quotas_locally(&self) {
-        self.change_now(Matcher::refresh_quotas_locally);
     }
 
     pub(super) fn change_now<T>(&self, step: impl FnOnce(&mut Matcher) -> T) -> T {

@@ -2,6 +2,8 @@
 //!
 //! The lock covers only matcher steps, never encoding, sending or claiming work.
 
+mod activities;
+mod after_backup;
 mod delivery;
 mod limits;
 mod takeover;
@@ -19,9 +21,9 @@ use runtime::observe::metrics::HubMetrics;
 use runtime::transport::frame::WORK_BYTES_MAX;
 use tokio::sync::Notify;
 
-use self::delivery::narrowing::Narrowing;
+use self::delivery::batch_size_limits::BatchSizeLimits;
 use self::delivery::route::Route;
-use super::filter::{Eligibility, Filter, Whose};
+use super::filter::{Eligibility, Filter, WorkerFilter};
 use super::lanes::StreamId;
 use super::matcher::{AbandonedItem, Action, Assignment, ItemStatus, Load, Matcher, WorkerCoverage};
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work, WorkName};
@@ -58,7 +60,11 @@ struct Shell {
     counts: Counts,
     /// Mirrors the matcher, so that completions need not lock it.
     has_timeouts: AtomicBool,
+    /// Mirrors the matcher, so that offers need not lock it twice.
+    has_ordering_tags: AtomicBool,
     worker_changes: tokio::sync::watch::Sender<()>,
+    /// Notified when an activity begins to wait for the backup.
+    backup_demand: Notify,
     inner: Mutex<Inner>,
 }
 
@@ -92,7 +98,7 @@ impl Measure {
 #[derive(Debug, Default)]
 struct Inner {
     matcher: Matcher,
-    narrowing: Narrowing,
+    batch_size_limits: BatchSizeLimits,
     /// The workers that got the last attempt of recent items.
     last_attempts: VecDeque<(Arc<Work>, String)>,
     routes: BTreeMap<StreamId, Arc<Route>>,
@@ -156,7 +162,9 @@ impl Dispatch {
             measure,
             counts: Counts::default(),
             has_timeouts: AtomicBool::new(options.activity_max.is_some()),
+            has_ordering_tags: AtomicBool::new(false),
             worker_changes: tokio::sync::watch::Sender::new(()),
+            backup_demand: Notify::new(),
             inner: Mutex::new(inner),
         }))
     }
@@ -210,13 +218,16 @@ impl Dispatch {
         self.lock().matcher.lease_epoch(partition)
     }
 
-    /// Sets which work non-owner workers may take.
-    pub fn allow(&self, policy: &LeasePolicy) {
-        self.change(|matcher| matcher.allow(policy));
+    /// Sets which work non-owner workers may take. `site` is this node's.
+    pub fn allow(&self, policy: &LeasePolicy, site: &str) {
+        self.change(|matcher| {
+            matcher.locate(site);
+            matcher.allow(policy);
+        });
     }
 
     /// Whether any of these workers is connected, to this node or through another.
-    pub fn has_workers_of(&self, owner: &Whose) -> bool {
+    pub fn has_workers_of(&self, owner: &WorkerFilter) -> bool {
         self.lock().matcher.lanes().has_workers_of(owner)
     }
 
@@ -226,8 +237,8 @@ impl Dispatch {
     }
 
     /// How many workers of each site and app are connected, to this node or through another.
-    pub fn parties(&self) -> BTreeMap<(String, String), usize> {
-        self.lock().matcher.lanes().parties()
+    pub fn worker_groups(&self) -> BTreeMap<(String, String), usize> {
+        self.lock().matcher.lanes().worker_groups()
     }
 
     /// Compares the filters of standby workers with those of the owner.
@@ -362,7 +373,7 @@ impl Dispatch {
     pub fn on_invalid_response(&self, token: &Token) {
         let work = token.work();
         if let Task::Batch { delivered, .. } = token.task {
-            self.lock().narrowing.on_invalid_response(work.clone(), delivered as usize);
+            self.lock().batch_size_limits.on_invalid_response(work.clone(), delivered as usize);
         }
         self.change(|matcher| matcher.on_invalid_response(token.hand_out, &work, token.epoch));
     }
@@ -471,7 +482,10 @@ impl Dispatch {
     }
 
     /// Ends a matcher step. Every change must be followed by this.
-    fn unlock(&self, inner: MutexGuard<'_, Inner>) {
+    fn unlock(&self, mut inner: MutexGuard<'_, Inner>) {
+        if inner.matcher.take_backup_demand() {
+            self.0.backup_demand.notify_one();
+        }
         let is_due = inner.matcher.due().is_some();
         if inner.matcher.has_actions() {
             self.perform(inner);

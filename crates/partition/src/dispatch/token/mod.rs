@@ -174,7 +174,9 @@ impl Token {
             return Err(Invalid::WrongKey(key_id));
         }
         if !same(&mac(key, signed), signature) {
-            return Err(Invalid::WrongSignature);
+            // The hub that had this name before a resize had another key.
+            let other = Self::read(&mut reader).map(|it| it.hub).filter(|it| *it != hub);
+            return Err(other.map_or(Invalid::WrongSignature, Invalid::WrongHub));
         }
         let token = Self::read(&mut reader).ok_or(Invalid::Malformed)?;
         if !reader.0.is_empty() {

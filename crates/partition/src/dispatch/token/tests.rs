@@ -65,6 +65,7 @@ fn a_missing_token_a_foreign_key_and_a_foreign_hub_are_told_apart() {
     assert_eq!(Token::parse(&text, HUB, &TokenKey { id: 8, ..KEY }), Err(Invalid::WrongKey(7)));
     let other = TokenKey { secret: [0x43; 32], ..KEY };
     assert_eq!(Token::parse(&text, HUB, &other), Err(Invalid::WrongSignature));
+    assert_eq!(Token::parse(&text, HubId(4), &other), Err(Invalid::WrongHub(HUB)));
     assert_eq!(Token::parse(&text, HubId(4), &KEY), Err(Invalid::WrongHub(HUB)));
 }
 

@@ -2,6 +2,7 @@
 //!
 //! History is stored in its wire format (`pastEvents`, field 3), so it is copied and never re-encoded.
 
+mod packed;
 mod past;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +19,7 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use runtime::hex;
 
+pub use self::packed::expanded;
 pub use self::past::Past;
 use super::matcher::Assignment;
 use super::size::{HEADROOM_BYTES, ItemSize};
@@ -125,8 +127,11 @@ fn add(counter: &AtomicU64, count: usize) {
 /// An encoded work item, or the reason that it cannot be sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Encoded {
-    Bytes(Bytes),
-    TooLarge { bytes: usize },
+    /// The item, and its size once it is [`expanded`].
+    Bytes(Bytes, usize),
+    TooLarge {
+        bytes: usize,
+    },
 }
 
 impl Item {
@@ -237,8 +242,12 @@ impl Item {
         if bytes + echo > bytes_max {
             return Encoded::TooLarge { bytes: bytes + echo };
         }
-        let mut out = Vec::with_capacity(bytes);
-        put_header(&mut out, field, length);
+        let packed = if let Self::Turn(turn, _) = self { packed_len(turn, past, streamed_min) } else { 0 };
+        let mut out = Vec::with_capacity(bytes - packed + if packed > 0 { packed::MARK.len() } else { 0 });
+        if packed > 0 {
+            out.put_slice(&packed::MARK);
+        }
+        put_header(&mut out, field, length - packed);
         match self {
             Self::Turn(turn, _) => {
                 put_turn(&mut out, turn, past, streamed_min);
@@ -257,9 +266,9 @@ impl Item {
             }
         }
         put_string(&mut out, WORK_ITEM_TOKEN, token);
-        debug_assert_eq!(out.len(), bytes, "a work item has its predicted length");
+        debug_assert!(packed > 0 || out.len() == bytes, "a work item has its predicted length");
         add(&counts.bytes, bytes);
-        Encoded::Bytes(out.into())
+        Encoded::Bytes(out.into(), bytes)
     }
 }
 
@@ -305,6 +314,14 @@ pub(super) fn timed_out(timeout: Duration) -> String {
     )
 }
 
+/// Why an activity without heartbeats fails.
+pub(super) fn silent(timeout: Duration) -> String {
+    format!(
+        "the activity timed out: it twice sent no heartbeat for {timeout:?}; it may still be running; send \
+         heartbeats more often, or raise `outlast hub limit HUB --activity NAME --heartbeat-timeout`"
+    )
+}
+
 /// Why an item of `bytes` bytes is not sent.
 pub(super) fn too_large(bytes: usize, bytes_max: usize) -> String {
     let mib = |bytes: usize| bytes.div_ceil(1 << 20);
@@ -340,9 +357,16 @@ fn turn_len(turn: &view::Turn, past: Past, streamed_min: usize) -> usize {
             .len_inline(turn, streamed_min)
             .unwrap_or(prost::encoding::bool::encoded_len(ORCHESTRATOR_STREAMING, &true))
         + turn.new_events.iter().map(new).sum::<usize>()
+        + turn.packed.1
         + ENTITY_PARAMETERS.len()
         + past.keep_len(turn)
         + turn.trace.as_ref().map_or(0, |trace| message_len(ORCHESTRATOR_TRACE, trace.encoded_len()))
+}
+
+/// How much shorter than [`turn_len`] the turn is before it is [`expanded`].
+fn packed_len(turn: &view::Turn, past: Past, streamed_min: usize) -> usize {
+    let has_past = past.len_inline(turn, streamed_min).is_some() && !past.is_omitted();
+    turn.packed.1 + if has_past { turn.packed.0 } else { 0 }
 }
 
 fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past, streamed_min: usize) {

@@ -42,6 +42,7 @@ fn turn(past: Vec<Bytes>, new: &[HistoryEvent]) -> Item {
         name: "order".into(),
         version: None,
         bytes: 0,
+        packed: (0, 0),
         past_bytes: past.iter().map(Bytes::len).sum(),
         past,
         new_events: new.iter().map(|event| event.encode_to_vec().into()).collect(),
@@ -53,7 +54,7 @@ fn turn(past: Vec<Bytes>, new: &[HistoryEvent]) -> Item {
 
 fn decode(item: &Item, counts: &Counts) -> wire::WorkItem {
     match item.encode("the-token", (Past::Inline, WORK_ITEM_BYTES_MAX), counts) {
-        Encoded::Bytes(bytes) => wire::WorkItem::decode(bytes).expect("a work item"),
+        Encoded::Bytes(bytes, _) => wire::WorkItem::decode(bytes).expect("a work item"),
         Encoded::TooLarge { bytes } => panic!("{bytes} bytes are not too large"),
     }
 }
@@ -87,7 +88,7 @@ fn a_history_of_fifty_thousand_events_is_copied_without_reencoding() {
     let new = [raised("b", "1")];
     for chunks in 1..=50 {
         let before = counts.view();
-        let Encoded::Bytes(_) =
+        let Encoded::Bytes(_, _) =
             turn(vec![chunk.clone(); chunks], &new).encode("t", (Past::Inline, WORK_ITEM_BYTES_MAX), &counts)
         else {
             panic!("{chunks} thousand events are not too large")
@@ -112,7 +113,7 @@ fn entity_parameters_are_always_there_with_a_window_of_zero() {
 
 fn sent(turn: &Item, past: Past) -> wire::OrchestratorRequest {
     let encoded = turn.encode("t", (past, WORK_ITEM_BYTES_MAX), &Counts::default());
-    let Encoded::Bytes(bytes) = encoded else { panic!("it is small enough") };
+    let Encoded::Bytes(bytes, _) = encoded else { panic!("it is small enough") };
     match wire::WorkItem::decode(bytes).expect("a work item").request {
         Some(wire::work_item::Request::OrchestratorRequest(request)) => request,
         other => panic!("not a turn: {other:?}"),
@@ -238,12 +239,12 @@ fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept_beside_a_second_token(
     let item = turn(vec![stored(&[raised("a", &"x".repeat(WORK_ITEM_BYTES_MAX))])], &[raised("b", "1")]);
     let too_large = |bytes_max| match item.encode("t", (Past::Inline, bytes_max), &Counts::default()) {
         Encoded::TooLarge { bytes } => Some(bytes),
-        Encoded::Bytes(_) => None,
+        Encoded::Bytes(_, _) => None,
     };
     let bytes = too_large(WORK_ITEM_BYTES_MAX).expect("it has more than its one value");
     assert_eq!([bytes - 1, bytes].map(too_large), [Some(bytes), None]);
     let sent = item.encode("t", (Past::Inline, bytes), &Counts::default());
-    assert!(matches!(sent, Encoded::Bytes(sent) if sent.len() + "t".len() + ECHO_BYTES_MAX == bytes));
+    assert!(matches!(sent, Encoded::Bytes(sent, _) if sent.len() + "t".len() + ECHO_BYTES_MAX == bytes));
 }
 
 #[test]
@@ -256,7 +257,7 @@ fn a_token_names_the_work_it_was_made_for() {
         attempt: 3,
         is_cached: false,
         turns_held: 1,
-        timed_out: None,
+        verdict: None,
     };
     for item in [turn(Vec::new(), &[]), activity(None, None), batch(None, &[])] {
         let work = match &item {
@@ -292,7 +293,8 @@ fn a_batch_carries_its_state_and_its_operations_as_they_are_stored() {
     let event = HistoryEvent { event_id: -1, timestamp: None, kind };
     for state in [None, Some(""), Some("7")] {
         let item = batch(state, &[event.clone(), event.clone()]);
-        let Encoded::Bytes(bytes) = item.encode("t", (Past::Inline, WORK_ITEM_BYTES_MAX), &Counts::default())
+        let Encoded::Bytes(bytes, _) =
+            item.encode("t", (Past::Inline, WORK_ITEM_BYTES_MAX), &Counts::default())
         else {
             panic!("it is small");
         };

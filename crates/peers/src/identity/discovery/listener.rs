@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use engine::id::NodeId;
 use platform::Clock;
-use runtime::accept::{Callers, accept};
+use runtime::accept::{ListenerKind, accept};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -15,8 +15,8 @@ use tokio_rustls::TlsAcceptor;
 use super::decision::Status;
 use super::exchange::{Authenticated, PROBE_TIMEOUT};
 use super::secret::SecretFile;
+use crate::credentials::{ClusterId, Identity, NodeCredentials, Unusable};
 use crate::identity::ca::{CertificateAuthority, new_key};
-use crate::identity::{ClusterId, Identity, NodeCredentials, Unusable};
 use crate::net::tls;
 
 const CONNECTIONS_MAX: usize = 128;
@@ -39,7 +39,7 @@ pub(super) async fn serve(
 ) -> Infallible {
     let (permits, mut tasks) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
     loop {
-        let (stream, permit) = accept(listener, &permits, Callers::Peers).await;
+        let (stream, permit) = accept(listener, &permits, ListenerKind::Peers).await;
         let (acceptor, secret, status) = (acceptor.clone(), secret.clone(), status.clone());
         // Failures are not logged: the caller reports them, and members keep dialling a wiped node.
         tasks.spawn(async move {

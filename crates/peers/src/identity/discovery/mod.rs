@@ -30,11 +30,12 @@ use self::decision::{Decision, Round, Status, decide};
 use self::exchange::Client;
 pub use self::secret::SecretFile;
 pub use self::stop::{StopCheck, Stops};
+use super::bootstrap;
 use super::ca::CertificateAuthority;
 use super::files::{Files, NodeRecord};
 use super::joining::{self, JoinProperties};
-use super::{Unusable, bootstrap};
 use crate::Refusal;
+use crate::credentials::Unusable;
 use crate::net::{Connector, tls};
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);

@@ -36,7 +36,7 @@ pub(super) struct Faults {
 
 /// Whether an operation completes or the disk halts during it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum IoOutcome {
     Lives,
     Halts,
 }
@@ -98,7 +98,7 @@ impl World {
     }
 
     /// Counts an operation and returns whether the disk halts during it.
-    fn io(&mut self) -> io::Result<Fate> {
+    fn io(&mut self) -> io::Result<IoOutcome> {
         if self.halted {
             return Err(halted());
         }
@@ -106,16 +106,16 @@ impl World {
         self.counters.ios += 1;
         if self.faults.crash_at.is_some_and(|at| number >= at) {
             self.halted = true;
-            return Ok(Fate::Halts);
+            return Ok(IoOutcome::Halts);
         }
-        Ok(Fate::Lives)
+        Ok(IoOutcome::Lives)
     }
 
     /// Like `io`, for operations that have no effect if the disk halts during them.
     fn io_traceless(&mut self) -> io::Result<()> {
         match self.io()? {
-            Fate::Lives => Ok(()),
-            Fate::Halts => Err(halted()),
+            IoOutcome::Lives => Ok(()),
+            IoOutcome::Halts => Err(halted()),
         }
     }
 
@@ -123,8 +123,8 @@ impl World {
     /// after a halt the operation fails either way.
     fn io_perhaps(&mut self) -> io::Result<bool> {
         match self.io()? {
-            Fate::Lives => Ok(true),
-            Fate::Halts => Ok(self.entropy.chance(500)),
+            IoOutcome::Lives => Ok(true),
+            IoOutcome::Halts => Ok(self.entropy.chance(500)),
         }
     }
 
@@ -224,12 +224,12 @@ impl World {
     }
 
     pub(super) fn write(&mut self, inode: InodeId, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let fate = self.io()?;
+        let outcome = self.io()?;
         let end = offset.checked_add(len_u64(bytes.len())).ok_or(io::ErrorKind::InvalidInput)?;
         self.check_space(inode, &(offset..end))?;
         self.counters.writes += 1;
         self.counters.bytes_written += len_u64(bytes.len());
-        if fate == Fate::Lives && self.faults.writes_to_fail > 0 {
+        if outcome == IoOutcome::Lives && self.faults.writes_to_fail > 0 {
             self.faults.writes_to_fail -= 1;
             self.counters.writes_failed += 1;
             let part = usize::try_from(self.entropy.below(len_u64(bytes.len()))).unwrap_or(0);

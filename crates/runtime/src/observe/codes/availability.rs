@@ -7,7 +7,7 @@ super::codes! { AVAILABILITY_CODES
     Error UNAVAILABLE "OL-4001" "partition is unavailable: the request was not applied" {
         "The partition is starting, stopping or has no leader, or it is waiting for a replica because its witness is full (OL-4011)."
         "Nothing was changed. The request is safe to retry."
-        "Retry with backoff. If the error persists, check `outlast status`."
+        "Retry with backoff. If the error persists, run `outlast recovery status`."
     }
     Error OUTCOME_UNKNOWN "OL-4002" "request outcome is unknown" {
         "The request was being committed to the Raft log when the partition stopped, changed leader or timed out."

@@ -2,9 +2,9 @@
 
 super::codes! { BACKUP_CODES
     Error HUB_FROZEN "OL-6001" "task hub is frozen" {
-        "The hub was frozen by an operator, was just restored or recovered, is being replaced, or was taken over by a restored cluster."
+        "The hub was frozen by an operator, was just restored, imported or recovered, is being replaced or resized, or was taken over by a restored cluster."
         "Nothing was changed. Reads work. Writes are refused, and no work, timers, schedules or webhooks run."
-        "Retry later. `outlast backup status HUB` shows the reason. `outlast hub thaw HUB` ends a manual freeze or a restore, and `outlast recovery decide` a recovery. After a takeover, send requests to the new owner."
+        "Retry later. `outlast backup status HUB` shows the reason. `outlast hub thaw HUB` ends a manual freeze, a restore or an import, and `outlast recovery decide` a recovery. After a takeover, send requests to the new owner."
     }
     Error BACKUP_URL_INVALID "OL-6002" "backup location is invalid" {
         "The URL, or the node's settings for that kind of store, cannot be used."
@@ -95,5 +95,30 @@ super::codes! { BACKUP_CODES
         "The node cannot restrict the permissions of the named folders: another user owns them, or the file system ignores permissions."
         "Backups continue. Local users can read payloads and the variables of hosted services."
         "Run `chmod go= FOLDER` as the owner, or restrict the mount, for example with `dir_mode=0700` for SMB."
+    }
+    Error TRANSFER_REFUSED "OL-6020" "export, import or resize is refused" {
+        "The hub is in a state that cannot be copied, or another operation is using it."
+        "Nothing was changed."
+        "Follow the advice in the message, then repeat the command."
+    }
+    Error TRANSFER_FAILED "OL-6021" "export, import or resize failed" {
+        "A node that held the data went away, the new hub could not be filled, or the operation was cancelled."
+        "No complete file was written and no hub was created. A hub that was to be resized keeps its data and partitions."
+        "Fix the cause that the message names, and repeat the command. It starts from the beginning."
+    }
+    Error EXPORT_INVALID "OL-6022" "export file is invalid" {
+        "The file is truncated, a line breaks the format, or an instance waits for a child, lock or call that the file lacks."
+        "No hub was created."
+        "Export again, or correct the line that the message names. The file must be uncompressed UTF-8."
+    }
+    Error ERASURE_REFUSED "OL-6023" "erasure is refused" {
+        "An instance has not ended, or a copy of the data would remain: in a parent, an earlier hub or an archive that retention does not delete."
+        "Nothing was changed."
+        "Follow the advice in the message, then repeat the command."
+    }
+    Error ERASURE_BLOCKED "OL-6024" "erasure cannot finish" {
+        "A partition, the backup store or a node cannot take its next step."
+        "The data may still be in some files. The erasure continues by itself once the cause is gone."
+        "Fix the cause that the message names, and check with `outlast instance erasures`."
     }
 }

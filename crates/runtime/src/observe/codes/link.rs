@@ -101,4 +101,19 @@ super::codes! { LINK_CODES
         "A command has changed nothing. A node has stopped with all its data, and uploads the rest when it starts again. Until then a restore lacks those writes."
         "Fix the cause and repeat the command. If the store is lost, add `--allow-incomplete-backup` to `outlast hub delete`, `outlast backup enable` or `outlast backup disable`."
     }
+    Error BACKUP_MISSING "OL-6270" "after-backup activity needs a backup" {
+        "An activity was to wait for the backup of a task hub that has none."
+        "Nothing was changed."
+        "Run `outlast backup enable HUB --to URL` first, or add `backup` to the hub in the cluster file. A volatile hub cannot have a backup."
+    }
+    Error BACKUP_REQUIRED "OL-6271" "backup is needed by after-backup activities" {
+        "The backup of a task hub was to be disabled, and some of its activities start only once their step is restorable."
+        "Nothing was changed."
+        "List them with `outlast hub limit HUB`. For each, run `outlast hub limit HUB --activity NAME --after-backup=false` first."
+    }
+    Warning AWAITING_BACKUP "OL-6272" "activity waits for the backup" {
+        "The activity has the limit `--after-backup`, and the step that scheduled it is not restorable yet. A long wait means that uploads fail, a partition has no leader, or the task hub has no backup."
+        "It starts once the step is restorable, and uses no timeout or attempt until then. Other activities are not affected."
+        "Fix the cause that `outlast status` names. To run it without that protection, use `outlast hub limit HUB --activity NAME --after-backup=false`."
+    }
 }

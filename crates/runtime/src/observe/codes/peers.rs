@@ -51,7 +51,7 @@ super::codes! { PEER_CODES
     Error PEER_VERSION "OL-5014" "peer protocol versions are incompatible" {
         "Two nodes run releases that share no peer protocol version. The message includes both versions."
         "The connection was rejected. Partitions stay available while a quorum of their replicas can communicate."
-        "Upgrade the older node. Adjacent releases are compatible."
+        "Upgrade the older node. Only adjacent releases are compatible: from an earlier one, restart all nodes with the new binary."
     }
     Error PEER_TWICE "OL-5015" "duplicate node identity" {
         "Two processes with the same node identity connected to one peer, or each to a different peer."
@@ -146,7 +146,7 @@ super::codes! { PEER_CODES
     Error CLUSTER_VERSION_NOT_PERSISTED "OL-5039" "cluster version cannot be persisted" {
         "All nodes support a newer cluster version, but this node cannot write it to `DATA_DIR/log/format`. It must do so before accepting newer entries, to stop older releases from opening its data."
         "No data is lost. The node's replicas stay out of their Raft groups until the write succeeds."
-        "Check the disk, and free space if it is full. A cluster member resumes automatically. A single-node deployment keeps working and retries at its next start."
+        "Check the disk, and free space if it is full. A cluster member resumes automatically. A single-node deployment retries at its next start."
     }
     Warning LEASE_UNOWNED "OL-5040" "task hub is stalled: its owner site is down and it has not failed over" {
         "The site that owns the task hub is down, and failover is paused or no other site is eligible."
@@ -154,9 +154,14 @@ super::codes! { PEER_CODES
         "Restore the site, or run `outlast lease handover HUB --to SITE`. `outlast lease show HUB` shows how long failover is paused."
     }
     Warning OWNED_BY_EVERY_SITE "OL-5041" "task hub dispatches work to every site" {
-        "The task hub's ownership policy is `every_site`, so work is not restricted to one site."
-        "Any worker that connects from any site, including a test machine, receives orchestrations and activities."
-        "To restrict work to one site, run `outlast lease ownership HUB one-site`."
+        "Only nodes of cluster version 6 report this. The task hub's ownership is `every_site`."
+        "Those nodes give work to workers of any app, also if the hub is restricted to one."
+        "Finish the upgrade."
+    }
+    Warning RULE_WITHOUT_GRANT "OL-5042" "activity rule has no effect without a grant" {
+        "A rule lets an activity run outside the owner site, but no worker there has a grant."
+        "The activity runs only at the owner site. If its rule names another site, it waits."
+        "Run `outlast lease grant HUB --site SITE`. To let all sites run all work, run `outlast lease ownership HUB every-site`."
     }
     Warning SITE_DRAINED "OL-5045" "site is drained" {
         "The site was drained, for example for maintenance. The task hub will not move there, even if its owner site fails."
@@ -191,7 +196,7 @@ super::codes! { PEER_CODES
     Warning BOOTSTRAP_WAITING "OL-5060" "empty node is waiting for its bootstrap peers" {
         "No member has admitted this node, and either a peer has not reported that it is empty, `bootstrap.create` is false, or `bootstrap.backup` records that these peers had a cluster."
         "The node is not ready and keeps trying. It creates no cluster, because a peer that does not respond may hold one."
-        "Start every node in `bootstrap.peers`, and check DNS and the peer port. If a member refuses the node, the message gives the reason. If every peer is empty, mount the missing volumes, or create an empty cluster with `outlast cluster bootstrap`."
+        "Start every node in `bootstrap.peers`, and check DNS and the peer port. If a member refuses the node, the message gives the reason. If every peer is empty, mount the missing volumes, create an empty cluster with `outlast cluster bootstrap`, or restore the lost one as `outlast recovery status --config FILE` says."
     }
     Error BOOTSTRAP_SECRET "OL-5061" "bootstrap secret is unusable or does not match" {
         "`bootstrap.secret_file` is unreadable or too short, or a peer has another secret or none."

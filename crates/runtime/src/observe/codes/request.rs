@@ -36,7 +36,7 @@ super::codes! { REQUEST_CODES
     Error INSTANCE_NOT_FOUND "OL-2010" "instance not found" {
         "The task hub has no instance with this id. Ids are case-sensitive."
         "Nothing was changed."
-        "Check the id and the hub with `outlast instance list`. The instance may have been purged."
+        "Check the id and the hub with `outlast instance list`. If it may have been purged, `outlast instance purges ID` says by whom, and `outlast instance restore ID` brings it back from the backup."
     }
     Error INSTANCE_EXISTS "OL-2011" "instance already exists" {
         "The request tried to start an instance with an id that is in use, and its id reuse policy does not allow replacement."
@@ -44,7 +44,7 @@ super::codes! { REQUEST_CODES
         "Choose another id, or list the statuses in which the instance may be replaced. If this request was a retry, the first attempt succeeded."
     }
     Error ID_INVALID "OL-2012" "instance id is invalid" {
-        "An instance id must have 1 to 100 characters (at most 400 bytes) and no control characters. From cluster version 5, the id of an entity, or of an instance that an orchestration or entity starts, may have 1,000 bytes."
+        "An instance id must have 1 to 100 characters (at most 400 bytes) and no control characters. The id of an entity, or of an instance that an orchestration or entity starts, may have 1,000 bytes."
         "Nothing was changed."
         "Choose another id."
     }
@@ -171,7 +171,7 @@ super::codes! { REQUEST_CODES
     Error EVENTS_OFF "OL-2050" "lifecycle events are not enabled for the task hub" {
         "The request reads lifecycle events, but the task hub has no subscription and is not listed in `events.hubs`."
         "Nothing was changed."
-        "Add the hub to `events.hubs` or add a subscription (`[events.NAME]`), then restart the node. Events are stored from then on."
+        "Add a subscription with `outlast events subscribe`, or add the hub to `events.hubs` and restart the node. Events are stored from then on."
     }
     Error EVENTS_GONE "OL-2051" "event cursor has expired" {
         "Events after the cursor were discarded, because more than `events.keep` newer events arrived or the task hub was removed and recreated."
@@ -179,7 +179,7 @@ super::codes! { REQUEST_CODES
         "Read again without `after`, and query the instances for the changes you missed. To prevent this, poll more often or raise `events.keep`."
     }
     Error SUBSCRIPTION_NOT_FOUND "OL-2052" "subscription not found" {
-        "The configuration has no subscription with this name for this task hub."
+        "The task hub has no subscription with this name."
         "Nothing was changed."
         "List subscriptions with `outlast events subscriptions`."
     }
@@ -294,9 +294,9 @@ super::codes! { REQUEST_CODES
         "Create a new plan with `outlast cluster apply FILE`, review it and apply it."
     }
     Error SPECIFICATION_CONTRADICTED "OL-2082" "specification changes an immutable task hub property" {
-        "The specification changes a task hub's partition count or mode. Both are fixed when the hub is created."
+        "The specification changes a task hub's partition count or mode. The mode is fixed, and only a resize changes the count."
         "Nothing was changed."
-        "Use the hub's current value, omit the property, or create another task hub."
+        "Use the hub's current value, omit the property, or run `outlast hub resize` first."
     }
     Error APPROVAL_MISSING "OL-2083" "operation requires two-person approval" {
         "The operation is irreversible, and the cluster requires a second person to approve it. An approval request is now open for 15 minutes."
@@ -310,7 +310,7 @@ super::codes! { REQUEST_CODES
     }
     Error NODES_OLDER "OL-2085" "operation requires a newer cluster version" {
         "The operation needs a feature that not all nodes are known to support: a node runs an older release, or is unreachable and might."
-        "Nothing was changed. Other operations keep working, because adjacent releases are compatible."
+        "Nothing was changed. Other operations keep working, because adjacent releases are compatible. If the cluster version is lower than that of the previous release, the node serves no task hub and is not ready."
         "Upgrade all nodes to the same release, and wait until `outlast node list` shows that all are reachable. If the upgrade is held, run `outlast upgrade finalize`."
     }
     Error REPLICAS_STAY "OL-2086" "replica move or rebuild is blocked" {
@@ -402,5 +402,20 @@ super::codes! { REQUEST_CODES
         "The instance advanced or was replaced while a reset, restart or purge waited for confirmation, so the action would do more than was confirmed."
         "The instance was left alone."
         "Check it, and repeat the action. To keep a running instance from advancing, run `outlast instance suspend ID` first."
+    }
+    Error WEBHOOK_SECRET "OL-2250" "webhook secret is missing or invalid" {
+        "The subscription names a file that the responding node cannot read in `events.secrets_dir`, or whose text is not a signing secret or a header value."
+        "Nothing was changed."
+        "Put the file in that directory on every node, and repeat the command. A signing secret is `whsec_` followed by the output of `openssl rand -base64 32`."
+    }
+    Error CALL_FAILED "OL-2259" "entity operation failed" {
+        "The operation that `outlast entity call` waited for has failed, or the entity is stuck or was deleted."
+        "The call is over. A request with the same idempotency key gets the same failure."
+        "Read the failure, correct its cause, and call again with a new key. `outlast entity show ID` shows whether the entity is stuck."
+    }
+    Error CODE_CHECK_FAILED "OL-2260" "candidate code did not replay every instance" {
+        "`outlast instance check-code` found code that does not match a history, could not replay some instances, or met an SDK that hides mismatches. The report groups them by cause."
+        "Nothing was changed. With this code, a hub would hold or fail the mismatched instances."
+        "Keep the old path for running instances, with a version or a new name, and check again. Leave out another app's instances with `--name`. `--allow-unverified` accepts what an SDK hides."
     }
 }

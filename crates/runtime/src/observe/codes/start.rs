@@ -36,7 +36,7 @@ super::codes! { START_CODES
     Error CONFIG_UNKNOWN "OL-1012" "unknown setting" {
         "A key in the configuration file, an `OUTLAST_SECTION__KEY` variable or a flag names a setting that does not exist."
         "The node did not start, so that a misspelled setting cannot go unnoticed."
-        "Correct the name; the message suggests the closest match. docs/reference/configuration.md lists all settings."
+        "Correct the name. docs/reference/configuration.md lists all settings, and CHANGELOG.md those that were renamed."
     }
     Error CONFIG_VALUE "OL-1013" "setting has an invalid value" {
         "A value cannot be parsed or is out of range. The message names its source, the setting and the allowed range."
@@ -136,7 +136,7 @@ super::codes! { START_CODES
     Error MEMBER_WITHOUT_DATA "OL-1041" "node has cluster settings but no data" {
         "The node has a location or peer addresses, but its data directory is empty and it has no join token. Its volume may not be mounted."
         "The node did not start. As a standalone server it would have accepted writes that its cluster never sees."
-        "Mount the volume or correct the path. If the data is lost, add `--join TOKEN --name NAME --rejoin` with a token from `outlast cluster token --rejoin NAME`. For a new cluster, run `outlast cluster init` first; for a single server, add `--standalone`."
+        "Mount the volume or correct the path. After a disaster, `outlast recovery status --config FILE` prints the next command. If only this node's data is lost, add `--join TOKEN --name NAME --rejoin` with a token from `outlast cluster token --rejoin NAME`. For a new cluster, run `outlast cluster init` first; for a single server, add `--standalone`."
     }
     Warning TRACES_NOT_EXPORTED "OL-1050" "spans cannot be exported" {
         "The OpenTelemetry collector is unreachable, too slow or rejects the spans, or an `OTEL_*` variable is invalid."

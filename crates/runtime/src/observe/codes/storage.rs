@@ -21,7 +21,7 @@ super::codes! { STORAGE_CODES
     Error DISK_FULL "OL-S004" "disk is full" {
         "The data directory's disk has too little free space for new work, or a write failed for lack of space. For a volatile task hub, the limit is the memory set by `storage.volatile_bytes_max`."
         "The node rejects new work and keeps its data. Reads still work, except on partitions whose nodes are all full. A single-node deployment rejects new work early, reserving space to finish, terminate and purge instances."
-        "Purge old instances (`hubs.retention` does so by age), free space or enlarge the disk. The node resumes automatically, or logs that it needs a restart after a failed write."
+        "Purge old instances (`outlast hub retention` does so by age), free space or enlarge the disk. The node resumes automatically, or logs that it needs a restart after a failed write."
     }
     Error FORMAT_UNKNOWN "OL-S005" "data directory requires another release" {
         "The data directory has an unknown format version or a newer cluster version. A cluster cannot be downgraded once all its nodes have run a newer cluster version."

@@ -114,9 +114,9 @@ super::codes! { WORK_CODES
         "Use the same `[events]` settings on all nodes. If the subscription is no longer needed, add it to `events.retired`."
     }
     Warning POST_FAILED "OL-3024" "webhook delivery failed" {
-        "A webhook request received no response or a retryable error. Health shows the cause while the request is being retried."
+        "A webhook request received no response or a retryable error, or was not sent because the node cannot read its secret. Health shows the cause while the request is being retried."
         "Delivery is retried for `events.retry_for`, after which the events become dead letters. Later events wait behind them."
-        "Check the receiver, its certificate, and the subscription's `url` and `secret`. `outlast events subscriptions` shows the backlog."
+        "Check the receiver, its certificate, and the subscription's URL and secret. Every node needs the secret's file in `events.secrets_dir`. `outlast events subscriptions` shows the backlog."
     }
     Warning EVENTS_MISSED "OL-3025" "webhook receiver missed lifecycle events" {
         "A subscription fell more than `events.keep` events behind, and the partition discarded undelivered events. The count in the message includes all event types."
@@ -129,9 +129,9 @@ super::codes! { WORK_CODES
         "Upgrade this node."
     }
     Warning ACTIVITY_TIMED_OUT "OL-3030" "activity timed out" {
-        "An activity exceeded its timeout twice. The timeout comes from `outlast hub limit` or `work.activity_timeout`."
-        "The activity fails with this reason. It cannot be cancelled, so it keeps up to two worker slots until it returns or its workers restart."
-        "Fix the hang and restart the workers, or raise the timeout with `outlast hub limit HUB --activity NAME --timeout DURATION`. If the activity failed its instance, run `outlast instance rewind ID`."
+        "An activity exceeded its timeout or its heartbeat timeout twice. These come from `outlast hub limit` or `work.activity_timeout`."
+        "The activity fails with this reason. It cannot be interrupted, so it keeps up to two worker slots until it returns or its workers restart."
+        "Fix the hang and restart the workers, or raise the timeout with `outlast hub limit HUB --activity NAME` and `--timeout` or `--heartbeat-timeout`. If the activity failed its instance, run `outlast instance rewind ID`."
     }
     Warning CRASH_SUSPECT "OL-3031" "work item is suspected of crashing workers" {
         "Workers disconnected at least three times while they held this work item among others."
@@ -172,5 +172,15 @@ super::codes! { WORK_CODES
         "The receiver rejected lifecycle events, or did not accept them within `events.retry_for`."
         "The receiver lacks these events. They are kept, and this warning lasts until it has accepted them or the subscription is retired."
         "Fix the receiver, then run `outlast events resend SUBSCRIPTION`."
+    }
+    Error ACTIVITY_NOT_OPEN "OL-3285" "instance has no such open activity" {
+        "The activity has finished or was never scheduled, or its instance has ended."
+        "Nothing was changed."
+        "List the open activities with `outlast instance show ID`."
+    }
+    Error ACTIVITY_AMBIGUOUS "OL-3286" "several open activities have this name" {
+        "A heartbeat or a cancellation gave an activity's name, and the instance runs more than one with that name."
+        "Nothing was changed."
+        "Give the task ID instead. If the SDK hides it, call each of these activities from a sub-orchestration of its own."
     }
 }

@@ -57,6 +57,13 @@ impl BackupMetrics {
         self.gaps.get_or_create(&labels).inc_by(gaps);
     }
 
+    /// Removes the counters of a removed hub.
+    pub(super) fn forget(&self, hub: &str) {
+        let labels = vec![("hub", hub.to_owned())];
+        self.uploaded.remove(&labels);
+        self.gaps.remove(&labels);
+    }
+
     /// Sets the gauges. The RPO is computed here, so that it keeps growing while an upload hangs.
     pub fn measure(&self, now: Timestamp) {
         let conditions = self.conditions();

@@ -23,7 +23,7 @@ pub struct HubMetrics {
     pub terminated: Counter,
     /// Instances removed.
     pub purged: Counter,
-    /// Instances purged by `hubs.retention`, also counted in `purged`.
+    /// Instances purged by retention, also counted in `purged`.
     pub expired: Counter,
     /// External events accepted.
     pub events_raised: Counter,
@@ -59,6 +59,8 @@ pub struct HubMetrics {
     pub turns_waiting: Gauge,
     /// Activities that wait for a worker.
     pub activities_waiting: Gauge,
+    /// Pending activities whose step is not restorable yet.
+    pub activities_awaiting_backup: Gauge,
     /// Pending turns with no matching worker.
     pub turns_without_worker: Gauge,
     /// Pending activities with no matching worker.
@@ -127,6 +129,7 @@ pub(super) struct HubFamilies {
     pub(super) timer_lateness_seconds: Histograms,
     pub(super) waiting: Gauges,
     pub(super) without_worker: Gauges,
+    pub(super) awaiting_backup: Gauges,
     pub(super) in_flight: Gauges,
     pub(super) redelivered: Counters,
     pub(super) work_bytes: Counters,
@@ -168,6 +171,7 @@ impl HubFamilies {
             timer_lateness_seconds: seconds(),
             waiting: Gauges::default(),
             without_worker: Gauges::default(),
+            awaiting_backup: Gauges::default(),
             in_flight: Gauges::default(),
             redelivered: Counters::default(),
             work_bytes: Counters::default(),
@@ -216,6 +220,7 @@ impl HubFamilies {
             timer_lateness_seconds: self.timer_lateness_seconds.get_or_create_owned(&plain),
             turns_waiting: self.waiting.get_or_create_owned(&and("kind", "turn")),
             activities_waiting: self.waiting.get_or_create_owned(&and("kind", "activity")),
+            activities_awaiting_backup: self.awaiting_backup.get_or_create_owned(&plain),
             turns_without_worker: self.without_worker.get_or_create_owned(&and("kind", "turn")),
             activities_without_worker: self.without_worker.get_or_create_owned(&and("kind", "activity")),
             batches_without_worker: self.without_worker.get_or_create_owned(&and("kind", "entity")),
@@ -266,6 +271,7 @@ impl HubFamilies {
         let gauges = [
             &self.waiting,
             &self.without_worker,
+            &self.awaiting_backup,
             &self.in_flight,
             &self.workers,
             &self.stuck,

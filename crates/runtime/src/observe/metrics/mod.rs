@@ -159,6 +159,10 @@ pub struct PartitionMetrics {
     pub copied_bytes: Counter,
     /// Rows read from tables.
     pub rows_read: Counter,
+    /// Queries that reached this node's replicas.
+    pub queries: Counter,
+    /// Hubs, leases and placements that this node has read from the catalog's leader.
+    pub catalog_rows: Counter,
 }
 
 /// What a node writes to its peer sessions.
@@ -268,6 +272,7 @@ impl Metrics {
     /// Removes the series of a removed hub.
     pub fn forget_hub(&self, name: &str) {
         self.hubs.forget(name);
+        self.backups.forget(name);
     }
 
     /// The full name of each metric, in the order of the reference page.
@@ -356,6 +361,7 @@ mod tests {
         metrics.set_blocked("old", Some(1), Some(1), Some(1));
         metrics.set_lock_issues("old", "deadlock", Some(1));
         metrics.set_instances("old", "running", 1);
+        metrics.backups.count("old", 1, 1);
         metrics.forget_hub("old");
         let text = metrics.open_metrics();
         assert!(!text.contains("hub=\"old\"") && text.contains("hub=\"new\""), "{text}");

@@ -222,6 +222,12 @@ impl Register {
             "Work items whose name and version no connected worker handles",
             hubs.without_worker.clone(),
         );
+        self.add(
+            "activities_awaiting_backup",
+            "hub",
+            "After-backup activities whose step is not restorable yet",
+            hubs.awaiting_backup.clone(),
+        );
         self.add("work_items_in_flight", "hub, kind", "Work items held by workers", hubs.in_flight.clone());
         self.add(
             "work_items_redelivered",
@@ -385,6 +391,18 @@ impl Register {
             "",
             "Rows read from table files after a cache miss",
             partitions.rows_read.clone(),
+        );
+        self.add(
+            "replica_queries",
+            "",
+            "Queries that reached this node's replicas",
+            partitions.queries.clone(),
+        );
+        self.add(
+            "catalog_rows_read",
+            "",
+            "Task hubs, leases and placements that this node has read from the catalog",
+            partitions.catalog_rows.clone(),
         );
     }
 

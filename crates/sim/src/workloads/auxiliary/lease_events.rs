@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use engine::catalog::{Lease, LeaseChange, lease_events_since};
 use engine::id::PartitionId;
 use engine::partition::command::Command;
-use engine::partition::feed::command::{LeaseCursor, TellOfLease};
+use engine::partition::feed::command::{AppendLeaseEvents, LeaseCursor};
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
 use partition::messages::{Query, Request};
 
@@ -65,7 +65,7 @@ impl World {
         if !events.is_empty() {
             self.marks.reach("feed told of the lease");
         }
-        let command = Command::TellOfLease(TellOfLease { after, upto, events });
+        let command = Command::AppendLeaseEvents(AppendLeaseEvents { after, upto, events });
         self.auxiliary_request(LEASE_FEED_PARTITION, &Request::Partition(command), None);
     }
 }

@@ -110,7 +110,7 @@ impl AuxiliaryWorkloads {
             next: 0,
             holders: singletons::Holders::default(),
             noted: 0,
-            cluster_version: setup.first_cluster_version().cluster_version(),
+            cluster_version: setup.first_cluster_version().get(),
         }
     }
 

@@ -3,7 +3,7 @@
 //! ReportsNeverGoBack: after accepting a report, the catalog never shows a lower number.
 
 use engine::catalog;
-use engine::catalog::health::{About, Kind, Report, TTL_MAX};
+use engine::catalog::health::{Kind, Report, ReportKey, TTL_MAX};
 use partition::messages::{Query, Request};
 
 use super::Call;
@@ -22,9 +22,9 @@ impl World {
     pub(super) fn report(&mut self) {
         self.auxiliary_query(CATALOG, Query::Reports, Call::Reports(self.auxiliary.noted));
         let (source, property) = ("watcher".to_owned(), "links".to_owned());
-        let about = About { subject: Kind::Cluster.into(), source, property };
+        let key = ReportKey { subject: Kind::Cluster.into(), source, property };
         let sequence = self.auxiliary.number();
-        let report = Report { about, sequence, ttl_seconds: TTL_MAX.as_secs(), ..Report::default() };
+        let report = Report { key, sequence, ttl_seconds: TTL_MAX.as_secs(), ..Report::default() };
         let request = Request::Catalog(catalog::Command::ReportHealth(report));
         self.auxiliary_request(CATALOG, &request, Some(Call::Report(sequence)));
     }

@@ -1,12 +1,13 @@
-//! Deletes an entity's state and, if the entity is stopped, its queued operations.
+//! Deletes an entity's state and, if the entity is stopped or erased, its queued operations.
 
+use crate::event::{FailureDetails, HistoryEvent};
 use crate::limits;
-use crate::partition::apply::entities::{failed, reply};
-use crate::partition::command::DeleteEntity;
+use crate::partition::apply::entities::reply;
+use crate::partition::command::{DeleteEntity, OperationResult};
 use crate::partition::effect::{Effect, Reply};
 use crate::partition::state::State;
 use crate::partition::state::entities::Entity;
-use crate::partition::state::entities::mailbox::{caller_of, read_operation};
+use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_operation};
 use crate::partition::state::queue::ScanControl;
 use crate::rows::Loaded;
 
@@ -49,11 +50,43 @@ pub(super) fn discard(state: &mut State, entity: &mut Entity) -> Loaded<u32> {
         count += 1;
         if count < page { ScanControl::Further } else { ScanControl::Enough }
     })?;
+    let failure = FailureDetails::new(DELETED, format!("{} was stopped and deleted", entity.id));
     for event in state.take_operations(entity, count)? {
-        if let Some(caller) = caller_of(&read_operation(event)) {
-            reply(state, &caller, failed(DELETED, format!("{} was stopped and deleted", entity.id)))?;
-        }
+        fail(state, &read_operation(event), &failure)?;
     }
     entity.row.discarding = if count < page { 0 } else { entity.row.discarding - count };
     Ok(count)
+}
+
+/// Removes all that users have given an entity. Its lock and the requests for it stay, because other instances wait.
+pub(in crate::partition::apply) fn erase(
+    state: &mut State,
+    id: &str,
+    failure: &FailureDetails,
+) -> Loaded<()> {
+    let Some(mut entity) = state.entity_named(id)? else { return Ok(()) };
+    for mail in state.take_mail(&mut entity)? {
+        match mail {
+            MailKind::Operation(event) => fail(state, &read_operation(event), failure)?,
+            MailKind::Lock(_) => state.push_waiting(&mut entity, &mail)?,
+        }
+    }
+    if entity.row.stuck.take().is_some() {
+        state.meta.stuck_entities = state.meta.stuck_entities.saturating_sub(1);
+    }
+    (entity.row.sifting, entity.row.discarding, entity.row.requests) = (false, 0, Vec::new());
+    entity.row.turn += 1;
+    state.set_state(&mut entity, None)?;
+    state.effect(Effect::WithdrawBatch { entity: entity.id.clone() });
+    state.settle(entity)
+}
+
+/// Fails an operation, if it is a call.
+pub(in crate::partition::apply) fn fail(
+    state: &mut State,
+    operation: &HistoryEvent,
+    failure: &FailureDetails,
+) -> Loaded<()> {
+    let result = OperationResult { output: None, failure: Some(failure.clone()) };
+    caller_of(operation).map_or(Ok(()), |caller| reply(state, &caller, result))
 }

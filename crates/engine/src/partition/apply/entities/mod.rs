@@ -2,14 +2,14 @@
 //!
 //! - `requests`, `delete`: client requests
 //! - `batch`: batch results, and batches that no worker can run
-//! - `asking`: signals, calls, locks and unlocks from orchestrations
+//! - `calls`: signals, calls, locks and unlocks from orchestrations
 //! - `locking`: lock acquisition across entities
 //!
 //! Entities and orchestrations communicate only through the outbox, even within a partition, so
 //! there is a single path for ordered, exactly-once delivery.
 
-pub(super) mod asking;
 pub(super) mod batch;
+pub(super) mod calls;
 pub(super) mod delete;
 pub(super) mod locking;
 pub(super) mod requests;
@@ -107,10 +107,13 @@ fn failed(kind: &str, message: String) -> OperationResult {
 
 /// Sends the result of a call to its caller.
 fn reply(state: &mut State, caller: &Caller, mut result: OperationResult) -> Loaded<()> {
-    let Ok(target) = InstanceId::parse(&caller.instance) else { return Ok(()) };
     if let Some(failure) = &mut result.failure {
         failure.truncate();
     }
+    if let Some(request) = caller.client_request() {
+        return state.keep_result(&request, &caller.entity, result);
+    }
+    let Ok(target) = InstanceId::parse(&caller.instance) else { return Ok(()) };
     let replied = EntityReplied {
         instance: caller.instance.clone(),
         execution: caller.execution.clone(),

@@ -1,10 +1,12 @@
-//! Client requests to signal an entity or repair it manually.
+//! Client requests to signal or call an entity, or to repair it manually.
 
+use crate::event::{EntityOperationCalled, EventKind, HistoryEvent};
 use crate::limits;
-use crate::partition::apply::entities::{Arrival, arrive};
+use crate::partition::apply::entities::{Arrival, arrive, receive};
 use crate::partition::command::{EntityOperation, ReleaseLock, ResumeEntity, SignalEntity, StopEntity};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
+use crate::partition::state::entities::mailbox::CLIENT;
 use crate::rows::Loaded;
 
 pub(in crate::partition::apply) fn signal(state: &mut State, command: &SignalEntity) -> Loaded<Reply> {
@@ -13,6 +15,36 @@ pub(in crate::partition::apply) fn signal(state: &mut State, command: &SignalEnt
         Arrival::Waits => Reply::Done,
         Arrival::Full => Reply::Refused(Refusal::MailboxFull),
     })
+}
+
+/// Queues the operation as a call from [`CLIENT`], so that it fails wherever an orchestration's call would.
+pub(in crate::partition::apply) fn call(
+    state: &mut State,
+    command: &SignalEntity,
+    fingerprint: Option<u64>,
+) -> Loaded<Reply> {
+    let request = command.request.as_ref().filter(|it| !it.is_from_gateway());
+    let (Some(request), Some(EventKind::EntityOperationSignaled(sent))) = (request, &command.event.kind)
+    else {
+        return signal(state, command);
+    };
+    if state.entity_named(&command.entity)?.is_some_and(|it| it.backlog() >= limits::MAILBOX_LENGTH_MAX) {
+        return Ok(Reply::Refused(Refusal::MailboxFull));
+    }
+    let called = EntityOperationCalled {
+        request_id: sent.request_id.clone(),
+        operation: sent.operation.clone(),
+        scheduled_time: None,
+        input: sent.input.clone(),
+        parent_instance_id: Some(CLIENT.to_owned()),
+        parent_execution_id: Some(request.source.clone()),
+        target_instance_id: sent.target_instance_id.clone(),
+    };
+    let kind = Some(EventKind::EntityOperationCalled(called));
+    let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });
+    state.await_result(request, fingerprint)?;
+    receive(state, &EntityOperation { entity: command.entity.clone(), event })?;
+    Ok(Reply::Done)
 }
 
 pub(in crate::partition::apply) fn release_lock(state: &mut State, command: &ReleaseLock) -> Loaded<Reply> {
@@ -49,7 +81,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::event::{EntityOperationCalled, EntityOperationSignaled, EventKind, HistoryEvent};
+    use crate::event::EntityOperationSignaled;
     use crate::id::{EntityId, LogId};
     use crate::partition::command::MessageBody;
     use crate::partition::state::entities::EntityRow;
@@ -99,7 +131,7 @@ mod tests {
     fn a_mailbox_accepts_signals_up_to_its_limit() {
         let EntityOperation { entity, event } =
             operation(EventKind::EntityOperationSignaled(EntityOperationSignaled::default()));
-        let command = SignalEntity { entity, request: None, event };
+        let command = SignalEntity { entity, request: None, event, is_call: false, caller: String::new() };
         let of = |length| submit(&mut waiting(length), |state| signal(state, &command)).0;
         assert_eq!(of(limits::MAILBOX_LENGTH_MAX - 1), Reply::Done);
         assert_eq!(of(limits::MAILBOX_LENGTH_MAX), Reply::Refused(Refusal::MailboxFull));
@@ -114,7 +146,7 @@ mod tests {
         }));
         let inside = operation(EventKind::EntityOperationSignaled(EntityOperationSignaled::default()));
         let of = |operation: &EntityOperation, length| {
-            submit(&mut waiting(length), |state| super::super::receive(state, operation)).1
+            submit(&mut waiting(length), |state| receive(state, operation)).1
         };
         assert_eq!(of(&call, limits::MAILBOX_LENGTH_MAX - 1), []);
         let refused = of(&call, limits::MAILBOX_LENGTH_MAX);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::preview::describe;
-use super::unfail::{
+use super::retained_history::{
     History, QUOTED_CHARS, Reading, Role, Step, StepStatus, failure, first_quoted, own_failure, role,
 };
 use crate::event::FailureDetails;

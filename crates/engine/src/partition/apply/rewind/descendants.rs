@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use super::final_timers::FinalTimers;
 use super::redelivery::{Arrivals, child_of, event_key, fingerprint};
-use super::unfail::{History, read};
+use super::retained_history::{History, read};
 use crate::event::EventKind;
 use crate::id::LogId;
 use crate::limits::{REDELIVERY_BYTES_MAX, RESET_DEPTH_MAX, RESET_DESCENDANTS_MAX, REWIND_BYTES_MAX};

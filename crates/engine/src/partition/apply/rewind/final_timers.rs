@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::unfail::{History, Name, Reading, Role, role};
+use super::retained_history::{History, Name, Reading, Role, role};
 use crate::event::{EventKind, HistoryEvent};
 use crate::time::Timestamp;
 

@@ -30,7 +30,8 @@ pub(in super::super) fn on_end(state: &mut State, instance: &mut Instance) -> Lo
     let open = instance.row.open_activities.min(ACTIVITIES_MAX) as usize;
     if open > 0 {
         let rows = state.tx.range(&Range::all(keys::of(keys::ACTIVITY, instance.row.number), open))?;
-        instance.row.in_flight = rows.iter().map(|(_, row)| decode::<ActivityRow>(row).task).collect();
+        let rows = rows.iter().map(|(_, row)| decode::<ActivityRow>(row));
+        instance.row.in_flight = rows.filter(|row| row.cancellation.is_none()).map(|row| row.task).collect();
     }
     let mut unread = state.whole_inbox(instance)?.unwrap_or_default();
     unread.retain(is_result);

@@ -13,24 +13,25 @@ mod plan;
 pub mod preview;
 pub(super) mod redelivery;
 mod reset;
+pub(super) mod retained_history;
 mod retries;
 mod section;
-pub(super) mod unfail;
 
 use std::collections::BTreeMap;
 
 use self::plan::Plan;
-use self::unfail::History;
+use self::retained_history::History;
 use crate::event::{EventKind, ExecutionRewound, HistoryEvent, ScheduleTask};
-use crate::partition::apply::entities::asking;
+use crate::partition::apply::entities::calls;
 use crate::partition::apply::{event, lifecycle};
+use crate::partition::callers::Request;
 use crate::partition::command::Rewind;
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::feed::Lifecycle;
 use crate::partition::recheck;
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
-use crate::partition::state::history::Addition;
+use crate::partition::state::history::{Addition, Audience};
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::status::Status;
@@ -60,11 +61,12 @@ fn rewind(state: &mut State, old: &Instance, command: &Rewind) -> Loaded<Reply> 
     state.set_value(&mut instance, Value::CustomStatus, custom_status)?;
     let rewound = ExecutionRewound { reason: command.reason.clone(), ..ExecutionRewound::default() };
     let rewound = event(state.at, EventKind::ExecutionRewound(rewound));
+    keep_requests(state, old, &mut plan.history)?;
     write_history(state, &mut instance, std::mem::take(&mut plan.history), &rewound)?;
     children::relink(state, &mut instance, children, &plan, reason)?;
     reopen(state, &mut instance, old, plan.open)?;
     if let Some(section) = &plan.section {
-        asking::reopen_section(state, &mut instance, &section.request, section.is_entered)?;
+        calls::reopen_section(state, &mut instance, &section.request, section.is_entered)?;
     }
     if !plan.begins_new_turn {
         state.push_inbox(&mut instance, Addressee::Nobody, &rewound)?;
@@ -76,7 +78,7 @@ fn rewind(state: &mut State, old: &Instance, command: &Rewind) -> Loaded<Reply> 
         state.push_inbox(&mut instance, addressee, &event)?;
     }
     let mut record = state.redelivery(old)?;
-    record.events = plan.withheld.followed_by(record.events);
+    record.events = plan.buffered.followed_by(record.events);
     if let Some(descendants) = command.to.as_ref().and_then(|to| to.descendants.as_ref()) {
         record.children.clone_from(&descendants.children);
     }
@@ -98,7 +100,7 @@ fn begin_again(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     if !instance.is_ended() {
         sweep.inbox = row.life;
         state.end_termination(instance)?;
-        asking::release_section(state, instance)?;
+        calls::release_section(state, instance)?;
         state.effect(Effect::WithdrawTurn { instance: instance.id.clone() });
     }
     state.leave_to_sweep(instance, sweep);
@@ -138,6 +140,14 @@ pub(crate) fn rebind(instance: &Instance, mut event: HistoryEvent) -> HistoryEve
         started.parent_instance = instance.row.parent.as_deref().map(lifecycle::parent_info);
     }
     event
+}
+
+/// Appends the records of callers that the plan discards. A reset must not hide who approved an event that it redelivers.
+fn keep_requests(state: &State, old: &Instance, kept: &mut History) -> Loaded<()> {
+    let is_request = |(_, event): &(Audience, HistoryEvent)| Request::of(event).is_some();
+    let count = kept.iter().filter(|it| is_request(it)).count();
+    kept.extend(state.whole_history(old)?.into_iter().filter(is_request).skip(count));
+    Ok(())
 }
 
 fn write_history(

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::causes::is_non_deterministic;
 use super::in_flight;
-use super::preview::{Blocked, Fate, Obstacle};
+use super::preview::{Blocked, RewindRefusal, StepOutcome};
 use super::redelivery::Arrivals;
 use super::reset::{self, Point};
+use super::retained_history::{History, Role, UnhandledFailures, holds_locks, role, select_retained};
 use super::section::{self, Unfinished};
-use super::unfail::{History, Passed, Role, holds_locks, role, unfail};
 use crate::event::{EventKind, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::limits::REWIND_BYTES_MAX;
 use crate::partition::command::{ChildRewind, RESET_SINCE, Rewind};
@@ -29,7 +29,7 @@ pub(super) struct Plan {
     /// Events to deliver, in their original order.
     pub(super) inbox: Vec<HistoryEvent>,
     /// External events that wait for repeated steps.
-    pub(super) withheld: Arrivals,
+    pub(super) buffered: Arrivals,
     /// The name of the first event that may change places with a timer or another step's result.
     pub(super) reordered: Option<String>,
     /// The position from which a reset discards.
@@ -46,49 +46,51 @@ pub(super) struct Plan {
     /// The locks to take again.
     pub(super) section: Option<Unfinished>,
     /// For the preview, by position in the old history.
-    pub(super) fates: BTreeMap<usize, Fate>,
+    pub(super) outcomes: BTreeMap<usize, StepOutcome>,
 }
 
 impl Plan {
     pub(super) fn new(state: &State, instance: &Instance, command: &Rewind) -> Loaded<Result<Self, Blocked>> {
         if command.to.is_none() && !matches!(instance.status(), Status::Failed(_)) {
-            return Ok(Err(Obstacle::NotFailed.into()));
+            return Ok(Err(RewindRefusal::NotFailed.into()));
         }
         let fits = instance.row.history.unwrap_or_default().bytes() <= REWIND_BYTES_MAX
             && bytes_for_children(instance, command.reason.as_deref()) <= 2 * REWIND_BYTES_MAX;
         let Some(inbox) = state.whole_inbox(instance)?.filter(|_| fits) else {
-            return Ok(Err(Obstacle::TooLarge.into()));
+            return Ok(Err(RewindRefusal::TooLarge.into()));
         };
         let children: Vec<ChildRow> = state.children(instance)?.into_iter().map(|(_, row)| row).collect();
         let history = state.whole_history(instance)?;
         if let Some(to) = &command.to {
             if !to.execution.is_empty() && to.execution != instance.row.execution.as_str() {
-                return Ok(Err(Obstacle::OtherExecution.into()));
+                return Ok(Err(RewindRefusal::OtherExecution.into()));
             }
             let point = usize::try_from(to.event.wrapping_sub(1)).unwrap_or(usize::MAX);
             return Ok(reset::plan(instance, history, inbox, &children, Point::Chosen(point, &to.resent)));
         }
-        let passed = if command.all_failures { Passed::All } else { Passed::IfTheCause };
-        let passed = if state.cluster_version >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
+        let unhandled =
+            if command.all_failures { UnhandledFailures::All } else { UnhandledFailures::IfTheCause };
+        let unhandled =
+            if state.cluster_version >= CAUTIOUS_SINCE { unhandled } else { UnhandledFailures::IfSuspected };
         // No step caused this failure, and the code did not get to the events of its last turn.
         if state.cluster_version >= RESET_SINCE
-            && passed == Passed::IfTheCause
+            && unhandled == UnhandledFailures::IfTheCause
             && is_non_deterministic(&history)
             && let Some(last) = history.iter().rposition(|(_, event)| matches!(role(event), Role::TurnBegins))
         {
             let Ok(plan) = reset::plan(instance, history, inbox, &children, Point::FailedTurn(last)) else {
-                return Ok(Err(Obstacle::UsedEntities.into()));
+                return Ok(Err(RewindRefusal::UsedEntities.into()));
             };
             let section = section::find(&plan);
             if !command.relock && section.as_ref().is_some_and(|it| it.reads > 0) {
-                return Ok(Err(Obstacle::LostLocks.into()));
+                return Ok(Err(RewindRefusal::LostLocks.into()));
             }
             return Ok(Ok(Self { section, ..plan }));
         }
-        Ok(match unfail(history, &children, passed, state.cluster_version) {
+        Ok(match select_retained(history, &children, unhandled, state.cluster_version) {
             Ok(plan) if command.relock => Ok(Self { section: section::find(&plan), ..plan }),
             Ok(plan) if holds_locks(plan.history.iter().map(|(_, event)| event)) => {
-                Err(Obstacle::LostLocks.into())
+                Err(RewindRefusal::LostLocks.into())
             }
             plan => plan.map_err(Blocked::from),
         })
@@ -106,7 +108,7 @@ impl Plan {
     }
 
     pub(super) fn deliver(&mut self, at: usize, raised: HistoryEvent) {
-        self.fates.insert(at, Fate::Delivered);
+        self.outcomes.insert(at, StepOutcome::Delivered);
         self.inbox.push(raised);
     }
 
@@ -116,7 +118,7 @@ impl Plan {
             && let Some(EventKind::SubOrchestrationInstanceCreated(created)) = &event.kind
         {
             self.awaited.insert(child, (event.event_id, created.clone()));
-            self.fates.insert(at, Fate::Continues);
+            self.outcomes.insert(at, StepOutcome::Continues);
         }
     }
 }

@@ -4,7 +4,7 @@ use super::causes::maybe_caught;
 use super::descendants::{Received, discarded};
 use super::final_timers::FinalTimers;
 use super::plan::Plan;
-use super::unfail::{History, Role, StepStatus, read, role};
+use super::retained_history::{History, Role, StepStatus, read, role};
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::LogId;
 use crate::limits::RESET_DESCENDANTS_MAX;
@@ -52,7 +52,7 @@ pub struct Preview {
     pub reordered: Option<String>,
     /// Events that an earlier reset still withholds.
     #[prost(uint64, tag = "11")]
-    pub withheld: u64,
+    pub buffered: u64,
     /// Set if the code may have caught the failures that are retried.
     #[prost(message, optional, tag = "12")]
     pub ambiguous: Option<Ambiguous>,
@@ -79,8 +79,8 @@ pub struct Step {
     #[prost(uint64, tag = "1")]
     pub event: u64,
     /// What happens to it.
-    #[prost(enumeration = "Fate", tag = "2")]
-    pub fate: i32,
+    #[prost(enumeration = "StepOutcome", tag = "2")]
+    pub outcome: i32,
     /// Such as `activity`.
     #[prost(string, tag = "3")]
     pub kind: String,
@@ -95,7 +95,7 @@ pub struct Step {
 /// What a rewind does with a step, most important first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum Fate {
+pub enum StepOutcome {
     /// It runs from its start if the code requests it again.
     RunsAgain = 0,
     /// It is awaited again. A failed child may be rewound in turn.
@@ -110,7 +110,7 @@ pub enum Fate {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Blocked {
     /// The cause.
-    #[prost(enumeration = "Obstacle", tag = "1")]
+    #[prost(enumeration = "RewindRefusal", tag = "1")]
     pub obstacle: i32,
     /// Number of the nearest earlier event.
     #[prost(uint64, optional, tag = "2")]
@@ -123,7 +123,7 @@ pub struct Blocked {
 /// Why a rewind is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub enum Obstacle {
+pub enum RewindRefusal {
     /// [`Refusal::InstanceNotFound`].
     NotFound = 0,
     /// [`Refusal::NotFailed`].
@@ -144,8 +144,8 @@ pub enum Obstacle {
     LostLocks = 8,
 }
 
-impl From<Obstacle> for Blocked {
-    fn from(obstacle: Obstacle) -> Self {
+impl From<RewindRefusal> for Blocked {
+    fn from(obstacle: RewindRefusal) -> Self {
         Self { obstacle: obstacle.into(), earlier: None, later: None }
     }
 }
@@ -153,14 +153,14 @@ impl From<Obstacle> for Blocked {
 impl From<Blocked> for Refusal {
     fn from(blocked: Blocked) -> Self {
         match blocked.obstacle() {
-            Obstacle::NotFound => Self::InstanceNotFound,
-            Obstacle::NotFailed => Self::NotFailed,
-            Obstacle::TooLarge => Self::HistoryTooLarge,
-            Obstacle::UsedEntities | Obstacle::LostLocks => Self::UsedEntities,
-            Obstacle::NoSuchEvent
-            | Obstacle::OtherExecution
-            | Obstacle::CriticalSection
-            | Obstacle::OpenCall => Self::InvalidResetPoint,
+            RewindRefusal::NotFound => Self::InstanceNotFound,
+            RewindRefusal::NotFailed => Self::NotFailed,
+            RewindRefusal::TooLarge => Self::HistoryTooLarge,
+            RewindRefusal::UsedEntities | RewindRefusal::LostLocks => Self::UsedEntities,
+            RewindRefusal::NoSuchEvent
+            | RewindRefusal::OtherExecution
+            | RewindRefusal::CriticalSection
+            | RewindRefusal::OpenCall => Self::InvalidResetPoint,
         }
     }
 }
@@ -171,35 +171,38 @@ pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
     let mut state = State::begin(rows, LogId::default(), Timestamp::ZERO)?;
     state.cluster_version = RESET_SINCE;
     let Some(instance) = state.instance_named(&command.instance)? else {
-        return refused(Blocked::from(Obstacle::NotFound));
+        return refused(Blocked::from(RewindRefusal::NotFound));
     };
     let plan = match Plan::new(&state, &instance, command)? {
         Ok(plan) => plan,
         Err(blocked) => return refused(blocked),
     };
     let history = state.whole_history(&instance)?;
-    let mut listed: Vec<_> =
-        plan.fates.iter().filter_map(|(at, fate)| Some((*at, *fate, &history.get(*at)?.1))).collect();
+    let mut listed: Vec<_> = plan
+        .outcomes
+        .iter()
+        .filter_map(|(at, outcome)| Some((*at, *outcome, &history.get(*at)?.1)))
+        .collect();
     // A deadline beside the failed step is set again, which retries nothing.
-    let retries = listed.iter().any(|(_, fate, event)| {
-        *fate <= Fate::Continues && !matches!(event.kind, Some(EventKind::TimerCreated(_)))
+    let retries = listed.iter().any(|(_, outcome, event)| {
+        *outcome <= StepOutcome::Continues && !matches!(event.kind, Some(EventKind::TimerCreated(_)))
     });
     let omitted = listed.len().saturating_sub(STEPS_MAX) as u64;
-    listed.sort_by_key(|(_, fate, _)| *fate);
+    listed.sort_by_key(|(_, outcome, _)| *outcome);
     listed.truncate(STEPS_MAX);
     listed.sort_by_key(|(at, ..)| *at);
-    let steps = listed.into_iter().map(|(at, fate, event)| {
+    let steps = listed.into_iter().map(|(at, outcome, event)| {
         let (kind, name, target) = describe(event);
         Step {
             event: at as u64 + 1,
-            fate: fate.into(),
+            outcome: outcome.into(),
             kind: kind.to_owned(),
             name: name.to_owned(),
             target: target.cloned(),
         }
     });
     let mut record = state.redelivery(&instance)?;
-    let withheld = std::mem::take(&mut record.events).len() as u64;
+    let buffered = std::mem::take(&mut record.events).len() as u64;
     let discarded = command.to.as_ref().map(|_| discarded(&state, &instance, &history, plan.cut, record));
     let row = &instance.row;
     Ok(Preview {
@@ -217,7 +220,7 @@ pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
             .collect(),
         discarded: discarded.transpose()?.map(Box::new),
         reordered: plan.reordered,
-        withheld,
+        buffered,
         execution: row.execution.as_str().to_owned(),
         steps: steps.collect(),
         omitted,
@@ -237,7 +240,7 @@ fn ambiguous(history: &History, plan: &Plan) -> Option<Ambiguous> {
     let reading = read(history, &[], FinalTimers::default(), RESET_SINCE);
     let retried = reading.steps.iter().filter(|step| {
         matches!(step.standing, StepStatus::Failed { .. })
-            && plan.fates.get(&step.asked).is_some_and(|fate| *fate <= Fate::Continues)
+            && plan.outcomes.get(&step.asked).is_some_and(|outcome| *outcome <= StepOutcome::Continues)
     });
     let step = maybe_caught(history, &Vec::from_iter(retried))?;
     let end = history.iter().rposition(|(_, event)| matches!(role(event), Role::Ends(_)))?;

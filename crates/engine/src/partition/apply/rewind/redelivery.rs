@@ -1,6 +1,6 @@
 //! Delivers external events again after a reset, to the instance and to the children that replace discarded ones.
 //!
-//! An event is withheld while a step that had finished before it runs again. Delivered earlier, it would win races
+//! An event is buffered while a step that had finished before it runs again. Delivered earlier, it would win races
 //! that it had lost, and some SDKs buffer only one event per name. Timers withhold nothing, because they can take days.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -8,24 +8,25 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::children::RESET_OUTPUT;
 use super::final_timers::FinalTimers;
 use super::preview::describe;
-use super::unfail::{History, Reading, read};
+use super::retained_history::{History, Reading, read};
 use crate::event::{Action, ActionKind, EventKind, EventRaised, HistoryEvent};
 use crate::id::{InstanceId, fmix64, fnv1a64};
 use crate::limits::REWIND_BYTES_MAX;
 use crate::partition::apply::{event, terminate};
 use crate::partition::command::{
-    ForwardEvents, MessageBody, Parent, RESET_SINCE, Redelivery, SendEvent, Unread, Withheld,
+    BufferedEvent, ForwardEvents, MessageBody, Parent, RESET_SINCE, Redelivery, SendEvent, Unread,
 };
 use crate::partition::state::State;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::values::Value;
+use crate::payload::packed::plain;
 use crate::rows::Loaded;
 use crate::time::Timestamp;
 
 /// Stored in rows, so it must never change.
 pub(super) fn fingerprint(parts: &[&str]) -> u64 {
-    parts.iter().fold(0, |hash, part| fmix64(hash ^ fnv1a64(part.as_bytes())))
+    parts.iter().fold(0, |hash, part| fmix64(hash ^ fnv1a64(plain(part).as_bytes())))
 }
 
 /// The same for an event in the histories of its sender and its target.
@@ -33,7 +34,7 @@ pub(super) fn event_key(target: &str, name: &str, input: Option<&str>) -> u64 {
     fingerprint(&[target, name, input.unwrap_or_default()])
 }
 
-impl Withheld {
+impl BufferedEvent {
     pub(in super::super) fn of(event: &HistoryEvent) -> Option<Self> {
         let Some(EventKind::EventRaised(EventRaised { name, input })) = &event.kind else { return None };
         let at = event.timestamp.unwrap_or_default();
@@ -63,7 +64,7 @@ fn step_keys(history: &History, reading: &Reading) -> Vec<Option<u64>> {
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     /// By position.
-    pub(super) events: BTreeMap<usize, Withheld>,
+    pub(super) events: BTreeMap<usize, BufferedEvent>,
     /// Steps that finished after the last of them.
     trailing: Vec<u64>,
     has_timer: bool,
@@ -78,16 +79,16 @@ impl Arrivals {
             if let Some(key) = results.get(&at) {
                 found.trailing.extend(*key);
                 found.has_timer |= key.is_none();
-            } else if let Some(raised) = Withheld::of(event).filter(|_| !skipped.contains(&at)) {
+            } else if let Some(raised) = BufferedEvent::of(event).filter(|_| !skipped.contains(&at)) {
                 let after = std::mem::take(&mut found.trailing);
-                found.events.insert(at, Withheld { after, follows_timer: found.has_timer, ..raised });
+                found.events.insert(at, BufferedEvent { after, follows_timer: found.has_timer, ..raised });
             }
         }
         found
     }
 
     /// Appends the events that an earlier reset still withholds.
-    pub(super) fn followed_by(self, mut later: Vec<Withheld>) -> Vec<Withheld> {
+    pub(super) fn followed_by(self, mut later: Vec<BufferedEvent>) -> Vec<BufferedEvent> {
         if let Some(first) = later.first_mut() {
             first.after.extend(self.trailing);
             first.follows_timer |= self.has_timer;
@@ -110,7 +111,7 @@ fn deliver(state: &mut State, instance: &mut Instance, mut record: Redelivery, c
 }
 
 /// Delivers the events that are due after a turn. An event whose steps the code does not run again is due once the
-/// code has nothing else to read, so every withheld event waits for a result or a turn that will come.
+/// code has nothing else to read, so every buffered event waits for a result or a turn that will come.
 pub(in super::super) fn after_turn(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     if !instance.row.has_value(Value::Redelivery) {
         return Ok(());
@@ -128,7 +129,7 @@ pub(in super::super) fn after_turn(state: &mut State, instance: &mut Instance) -
             steps.filter_map(|(key, it)| Some((key?, it.answered.is_some()))).collect();
         let is_idle = instance.row.inbox.is_none_or(|it| it.length() == 0)
             && instance.row.section.as_ref().is_none_or(|it| it.granted);
-        let waits = |(place, event): (usize, &Withheld)| {
+        let waits = |(place, event): (usize, &BufferedEvent)| {
             !event.after.iter().all(|key| finished.get(key).copied().unwrap_or(is_idle && place == 0))
         };
         due = record.events.iter().enumerate().position(waits).unwrap_or(due);
@@ -218,17 +219,17 @@ pub(super) fn child_of(state: &State, id: &str, step: &Parent) -> Loaded<Option<
     Ok(state.instance_named(id)?.filter(|it| it.row.parent.as_deref().is_some_and(is_step)))
 }
 
-fn unread_events(state: &State, id: &str, unread: &Unread) -> Loaded<Vec<Withheld>> {
+fn unread_events(state: &State, id: &str, unread: &Unread) -> Loaded<Vec<BufferedEvent>> {
     let Some(old) = child_of(state, id, &unread.step)? else { return Ok(Vec::new()) };
     let since = Timestamp::from(unread.since);
     let events = all_events(state, &old)?.into_iter().filter(|it| Timestamp::from(it.at) >= since);
     Ok(events.skip(unread.skip as usize).collect())
 }
 
-/// The external events of the current execution, whether read, queued or withheld.
-pub(super) fn all_events(state: &State, instance: &Instance) -> Loaded<Vec<Withheld>> {
+/// The external events of the current execution, whether read, queued or buffered.
+pub(super) fn all_events(state: &State, instance: &Instance) -> Loaded<Vec<BufferedEvent>> {
     let fits = instance.row.history.unwrap_or_default().bytes() <= REWIND_BYTES_MAX;
     let history = if fits { state.whole_history(instance)? } else { Vec::new() };
     let events = history.into_iter().map(|(_, event)| event).chain(state.unread_events(instance)?);
-    Ok(events.filter_map(|it| Withheld::of(&it)).chain(state.redelivery(instance)?.events).collect())
+    Ok(events.filter_map(|it| BufferedEvent::of(&it)).chain(state.redelivery(instance)?.events).collect())
 }

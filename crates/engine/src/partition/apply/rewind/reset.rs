@@ -9,9 +9,9 @@ use super::causes::stems_from_non_determinism;
 use super::final_timers::FinalTimers;
 use super::in_flight;
 use super::plan::Plan;
-use super::preview::{Blocked, Fate, Obstacle};
+use super::preview::{Blocked, RewindRefusal, StepOutcome};
 use super::redelivery::{Arrivals, event_key};
-use super::unfail::{History, Name, Reading, Role, failure, is_action, read, role};
+use super::retained_history::{History, Name, Reading, Role, failure, is_action, read, role};
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::EntityId;
 use crate::mutants;
@@ -42,12 +42,12 @@ pub(super) fn plan(
     events.extend(inbox.into_iter().map(|event| (Audience::All, event)));
     let reading = read(&events, children, FinalTimers::default(), RESET_SINCE);
     if point >= recorded || reading.turns.is_empty() {
-        return Err(Obstacle::NoSuchEvent.into());
+        return Err(RewindRefusal::NoSuchEvent.into());
     }
     let point =
         reading.steps.iter().find(|step| step.answered == Some(point)).map_or(point, |step| step.asked);
     if let Err(blocked) = check_point(&events, recorded, &reading, point)
-        && (matches!(from, Point::Chosen(..)) || blocked.obstacle() != Obstacle::CriticalSection)
+        && (matches!(from, Point::Chosen(..)) || blocked.obstacle() != RewindRefusal::CriticalSection)
     {
         return Err(blocked);
     }
@@ -69,7 +69,7 @@ pub(super) fn plan(
     for (at, (audience, event)) in events.into_iter().enumerate() {
         match &event.kind {
             Some(EventKind::ExecutionCompleted(_) | EventKind::ExecutionTerminated(_)) => {}
-            _ if skipped.contains(&at) || plan.withheld.events.contains_key(&at) => {}
+            _ if skipped.contains(&at) || plan.buffered.events.contains_key(&at) => {}
             _ if in_flight::is_kept(audience, &event) && !results.contains(&at) => {}
             _ if at < cut || audience == Audience::People => plan.keep(at, (audience, event)),
             Some(EventKind::EventRaised(_)) if !mutants::active(mutants::RESET_DROPS_EVENTS) => {
@@ -77,7 +77,7 @@ pub(super) fn plan(
             }
             Some(EventKind::ExecutionStarted(_)) => plan.inbox.push(event),
             _ if results.contains(&at) => plan.inbox.push(event),
-            _ => plan.fates.extend(is_action(&event).then_some((at, Fate::RunsAgain))),
+            _ => plan.outcomes.extend(is_action(&event).then_some((at, StepOutcome::RunsAgain))),
         }
         plan.begins_new_turn |= !keeps_action && at == cut + 1 && !plan.inbox.is_empty();
     }
@@ -102,7 +102,7 @@ fn keep_steps(
             }
             (Some(at), ..) => {
                 results.insert(at);
-                plan.fates.extend(failed.map(|_| (step.asked, Fate::StaysFailed)));
+                plan.outcomes.extend(failed.map(|_| (step.asked, StepOutcome::StaysFailed)));
             }
             (None, Some(child), _) => plan.await_child(child, events, step.asked),
             (None, None, Role::Request(Name::Child(_))) => {
@@ -110,7 +110,10 @@ fn keep_steps(
             }
             (None, None, role) => {
                 let was_abandoned = instance.is_ended() && matches!(role, Role::Request(Name::Activity(_)));
-                plan.fates.insert(step.asked, if was_abandoned { Fate::RunsAgain } else { Fate::Continues });
+                plan.outcomes.insert(
+                    step.asked,
+                    if was_abandoned { StepOutcome::RunsAgain } else { StepOutcome::Continues },
+                );
                 plan.open.push(request.clone());
             }
         }
@@ -131,8 +134,8 @@ fn withhold(plan: &mut Plan, events: &History, reading: &Reading, skipped: &BTre
     let reordered = beside_kept.into_iter().chain(after_timer).min();
     plan.reordered = reordered.and_then(|at| arrivals.events.get(&at)).map(|it| it.name.clone());
     arrivals.events.retain(|at, _| *at >= first && !mutants::active(mutants::RESET_DROPS_EVENTS));
-    plan.fates.extend(arrivals.events.keys().map(|at| (*at, Fate::Delivered)));
-    plan.withheld = arrivals;
+    plan.outcomes.extend(arrivals.events.keys().map(|at| (*at, StepOutcome::Delivered)));
+    plan.buffered = arrivals;
 }
 
 /// The positions of events that discarded steps and descendants sent to the instance, and will send again.
@@ -162,12 +165,12 @@ fn check_point(events: &History, recorded: usize, reading: &Reading, point: usiz
     let call =
         open.find(|at| matches!(role_at(*at), Some(Role::Request(Name::Call(_))))).unwrap_or(usize::MAX);
     let (mut locks, mut valid) = (0_usize, BTreeSet::new());
-    let mut obstacle = Obstacle::OpenCall;
+    let mut obstacle = RewindRefusal::OpenCall;
     for (at, (_, event)) in events.iter().enumerate().take(recorded) {
         if locks == 0 && at <= call && !matches!(role(event), Role::Succeeds(_) | Role::Fails(..)) {
             valid.insert(at);
         } else if locks > 0 && at == point && at <= call {
-            obstacle = Obstacle::CriticalSection;
+            obstacle = RewindRefusal::CriticalSection;
         }
         if let Some(EventKind::EntityLockRequested(request)) = &event.kind {
             locks = request

@@ -3,16 +3,18 @@
 //!
 //! A history does not link a timer or a new attempt to its failure. However, a retry repeats the
 //! previous attempt's request and uses at most one timer. If retries explain all of a turn's
-//! actions, its other failures caused no action, and no later action id depends on them. `unfail`
+//! actions, its other failures caused no action, and no later action id depends on them. `retained_history`
 //! decides whether to remove them.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::unfail::{History, Name, Reading, Role, Step, StepStatus, role};
+use super::retained_history::{History, Name, Reading, Role, Step, StepStatus, role};
 use crate::event::EventKind;
+use crate::payload::packed::plain;
 
 /// Groups the attempts of one step: the action id if the SDK preserves it, the name and the input.
-type AttemptKey<'a> = (Option<Name<'a>>, &'a str, Option<&'a str>);
+type AttemptKey<'a> = (Option<Name<'a>>, &'a str, Option<Cow<'a, str>>);
 
 /// Failures, by their position in the history.
 #[derive(Debug, Default)]
@@ -123,7 +125,7 @@ fn attempts<'a>(history: &'a History, reading: &'a Reading) -> BTreeMap<AttemptK
         } else {
             return None;
         };
-        Some((step, number, name.as_str(), input.as_deref()))
+        Some((step, number, name.as_str(), input.as_deref().map(plain)))
     };
     let all: Vec<_> = reading.steps.iter().filter_map(alike).collect();
     let keeps_numbers = all.iter().map(|(_, number, ..)| number).collect::<BTreeSet<_>>().len() < all.len();

@@ -11,12 +11,13 @@
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
 use crate::mutants;
-use crate::partition::command::{LockEntities, LocksGranted, MessageBody, Moment, Section};
+use crate::partition::command::{LockEntities, LocksGranted, MessageBody, Section};
 use crate::partition::state::entities::mailbox::MailKind;
 use crate::partition::state::entities::{Entity, length};
 use crate::partition::state::queue::ScanControl;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
+use crate::time::StoredTimestamp;
 
 /// The first cluster version in which an entry skips at most one page of an entity's cancelled requests, however many messages
 /// it has for that entity. Follow-up entries skip the rest.
@@ -28,7 +29,7 @@ pub(crate) struct Lock {
     #[prost(message, required, tag = "1")]
     pub(crate) section: Section,
     #[prost(message, required, tag = "2")]
-    pub(crate) since: Moment,
+    pub(crate) since: StoredTimestamp,
     /// The term of the entry that locked it.
     #[prost(uint64, tag = "3")]
     pub(crate) term: u64,
@@ -38,7 +39,7 @@ pub(crate) struct Lock {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct LockedRow {
     #[prost(message, required, tag = "1")]
-    pub(crate) since: Moment,
+    pub(crate) since: StoredTimestamp,
 }
 
 impl Row for LockedRow {}
@@ -49,7 +50,7 @@ pub(crate) struct LockRequestRow {
     #[prost(message, required, tag = "1")]
     pub(crate) section: Section,
     #[prost(message, required, tag = "2")]
-    pub(crate) since: Moment,
+    pub(crate) since: StoredTimestamp,
 }
 
 impl Row for LockRequestRow {}

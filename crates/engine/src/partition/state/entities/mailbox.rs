@@ -19,7 +19,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::event::{EventKind, HistoryEvent};
-use crate::partition::command::LockEntities;
+use crate::partition::command::{LockEntities, RequestId};
 use crate::partition::state::entities::{Entity, length};
 use crate::partition::state::queue::{Queue, QueueChunk, ScanControl};
 use crate::partition::state::{State, keys};
@@ -47,7 +47,7 @@ impl MailKind {
         Self::try_read(item).expect("mail is decoded once when loaded and comes from encode otherwise")
     }
 
-    fn try_read(item: Bytes) -> Result<Self, String> {
+    pub(crate) fn try_read(item: Bytes) -> Result<Self, String> {
         let mail = Mail::decode(item).map_err(|error| error.to_string())?;
         mail.kind.ok_or_else(|| "mail of no kind".to_owned())
     }
@@ -67,12 +67,25 @@ impl MailKind {
     }
 }
 
+/// The calling instance of a client's call, whose execution is the source of its request id. No instance has this id,
+/// and workers only pass it on.
+pub(crate) const CLIENT: &str = "\u{1f}client";
+
 /// The recipient of an operation's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) instance: String,
     pub(crate) execution: String,
     pub(crate) request: String,
+    /// The called entity.
+    pub(crate) entity: String,
+}
+
+impl Caller {
+    /// The request id, if the caller is a client.
+    pub(crate) fn client_request(&self) -> Option<RequestId> {
+        (self.instance == CLIENT).then(|| RequestId { source: self.execution.clone(), counter: 0 })
+    }
 }
 
 /// Decodes a queued operation.
@@ -87,6 +100,7 @@ pub(crate) fn caller_of(operation: &HistoryEvent) -> Option<Caller> {
         instance: called.parent_instance_id.clone()?,
         execution: called.parent_execution_id.clone()?,
         request: called.request_id.clone(),
+        entity: called.target_instance_id.clone().unwrap_or_default(),
     })
 }
 
@@ -134,9 +148,11 @@ impl State<'_> {
             }
             MailKind::Lock(_) => false,
         };
-        if ahead {
-            return self.push_ahead(entity, mail);
-        }
+        if ahead { self.push_ahead(entity, mail) } else { self.push_waiting(entity, mail) }
+    }
+
+    /// Appends an item to the `waiting` queue.
+    pub(crate) fn push_waiting(&mut self, entity: &mut Entity, mail: &MailKind) -> Loaded<()> {
         let mut head = entity.row.waiting.unwrap_or_default();
         self.push_back(&entity.waiting_queue(), &mut head, &mail.to_item())?;
         entity.row.waiting = Some(head);
@@ -205,6 +221,18 @@ impl State<'_> {
             MailKind::Lock(_) => None,
         };
         Ok(taken.into_iter().filter_map(operation).collect())
+    }
+
+    /// Dequeues all items.
+    pub(crate) fn take_mail(&mut self, entity: &mut Entity) -> Loaded<Vec<MailKind>> {
+        let (mut ahead, mut waiting, mut taken) = (entity.row.ahead, entity.row.waiting, Vec::new());
+        for (queue, head) in [(entity.ahead_queue(), &mut ahead), (entity.waiting_queue(), &mut waiting)] {
+            if let Some(head) = head {
+                taken.extend(self.take_front(&queue, head, head.length())?);
+            }
+        }
+        (entity.row.ahead, entity.row.waiting) = (ahead, waiting);
+        Ok(taken.into_iter().map(MailKind::read).collect())
     }
 
     /// Puts operations back at the front of the mailbox, in order.

@@ -11,7 +11,8 @@ pub(crate) mod mailbox;
 pub(crate) mod scheduled;
 
 use crate::id::EntityId;
-use crate::partition::command::{AdvanceEntity, Command, CompleteEntityBatch, Moment};
+use crate::partition::callers::Request;
+use crate::partition::command::{AdvanceEntity, Command, CompleteEntityBatch};
 use crate::partition::effect::Effect;
 use crate::partition::state::entities::locks::Lock;
 use crate::partition::state::queue::QueueHead;
@@ -19,6 +20,7 @@ use crate::partition::state::values::ValueRow;
 use crate::partition::state::{State, keys};
 use crate::payload;
 use crate::rows::{Loaded, Row};
+use crate::time::StoredTimestamp;
 
 /// The stored row.
 #[expect(clippy::struct_excessive_bools, reason = "two cascades, each under way or not")]
@@ -34,7 +36,7 @@ pub(crate) struct EntityRow {
     #[prost(string, tag = "3")]
     pub(crate) execution: String,
     #[prost(message, optional, tag = "4")]
-    pub(crate) modified: Option<Moment>,
+    pub(crate) modified: Option<StoredTimestamp>,
     /// The batch that is due next, from 1.
     #[prost(uint64, tag = "5")]
     pub(crate) turn: u64,
@@ -65,6 +67,9 @@ pub(crate) struct EntityRow {
     /// Queued items that a deletion has yet to discard.
     #[prost(uint32, tag = "14")]
     pub(crate) discarding: u32,
+    /// The last signals and calls that had a credential, newest first.
+    #[prost(message, repeated, tag = "15")]
+    pub(crate) requests: Vec<Request>,
 }
 
 impl Row for EntityRow {}
@@ -112,7 +117,7 @@ impl Entity {
     }
 
     /// Whether the entity is empty and can be removed.
-    fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.row.state_bytes.is_none() && self.row.lock.is_none() && self.backlog() == 0
     }
 }

@@ -2,17 +2,17 @@
 //!
 //! The entity need not exist yet. The `partition` crate waits for the earliest due time.
 
-use crate::partition::command::{EntityOperation, Moment};
+use crate::partition::command::EntityOperation;
 use crate::partition::effect::Effect;
 use crate::partition::state::{State, keys};
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, decode};
-use crate::time::Timestamp;
+use crate::time::{StoredTimestamp, Timestamp};
 
 /// The stored row.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ScheduledRow {
     #[prost(message, required, tag = "1")]
-    pub(crate) due: Moment,
+    pub(crate) due: StoredTimestamp,
     #[prost(message, required, tag = "2")]
     pub(crate) operation: EntityOperation,
 }
@@ -23,7 +23,7 @@ impl Row for ScheduledRow {}
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct StoppedRow {
     #[prost(message, required, tag = "1")]
-    since: Moment,
+    since: StoredTimestamp,
 }
 
 impl Row for StoppedRow {}

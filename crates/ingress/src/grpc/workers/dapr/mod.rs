@@ -18,6 +18,8 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 pub(in crate::grpc) use self::requests::translate;
 use super::message_limit::first_field;
 
+/// Dapr's name for `CompleteOrchestratorTask`.
+pub(super) const COMPLETE_TURN_PATH: &str = "/TaskHubSidecarService/CompleteWorkflowTask";
 /// The activity tag that stores Dapr's task execution id, which is the same for all retries.
 const EXECUTION_ID_TAG: &str = "dapr.taskExecutionId";
 /// Marks a translated `GetWorkItemsRequest`. The protocol has no capability with this number.

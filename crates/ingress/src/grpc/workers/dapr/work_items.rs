@@ -6,12 +6,12 @@ use bytes::Bytes;
 use node::Hub;
 use outlast_proto::durable_task as proto;
 use partition::dispatch::NAME_OMITTED;
-use peers::work::token_of;
+use peers::gateway::work::token_of;
 use prost::Message as _;
 use proto::work_item::Request;
 
 use super::{DAPR_CAPABILITY, EXECUTION_ID_TAG, content_of, delimited};
-use crate::grpc::call::Call;
+use crate::grpc::origin::Origin;
 
 const WORK_ITEM_ACTIVITY: u32 = 2;
 const WORK_ITEM_ENTITY: u32 = 5;
@@ -32,7 +32,7 @@ impl DaprWorker {
     /// `WorkItem { healthPing }` for a declared worker.
     pub(in crate::grpc::workers) const PING: &[u8] = &[0x32, 0];
 
-    pub(in crate::grpc::workers) fn of(call: &Call, request: &proto::GetWorkItemsRequest) -> Option<Self> {
+    pub(in crate::grpc::workers) fn of(call: &Origin, request: &proto::GetWorkItemsRequest) -> Option<Self> {
         if request.capabilities.contains(&DAPR_CAPABILITY) {
             call.peer.is_dapr.store(true, Ordering::Relaxed);
             return Some(Self::Declared);

@@ -1,4 +1,4 @@
-//! Support for Microsoft's Go SDK, whose 2023 protocol has no completion tokens.
+//! Support for Microsoft's Go SDK before 1.0, whose 2023 protocol has no completion tokens.
 //!
 //! The token is carried in data that the SDK echoes unread:
 //!
@@ -19,7 +19,7 @@ use engine::partition::command::QUIRKS_SINCE;
 use node::Hub;
 use outlast_proto::durable_task as proto;
 use partition::dispatch::Task;
-use peers::work::token_of;
+use peers::gateway::work::token_of;
 use prost::Message;
 use proto::OrchestrationStatus;
 use proto::history_event::EventType;
@@ -27,6 +27,7 @@ use proto::work_item::Request as Work;
 
 use super::{go_steps, is_token};
 use crate::grpc::call::Call;
+use crate::grpc::origin::Origin;
 use crate::grpc::peer::Peer;
 use crate::grpc::workers::wire::TurnAnswer;
 use crate::grpc::workers::{replay_check, unregistered};
@@ -64,9 +65,12 @@ pub(in crate::grpc::workers) struct Go {
 
 impl Go {
     /// Detects this SDK: a Go worker that, unlike later SDKs, declares neither slots nor capabilities.
-    pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, asks_for_nothing: bool) -> Option<Self> {
-        let is_go = asks_for_nothing && call.is_go();
-        is_go.then(|| Self { hub: Arc::clone(hub), peer: Arc::clone(&call.peer) })
+    pub(in crate::grpc::workers) fn speaks(call: &Origin, request: &proto::GetWorkItemsRequest) -> bool {
+        call.is_go() && *request == proto::GetWorkItemsRequest::default()
+    }
+
+    pub(in crate::grpc::workers) fn new(call: &Call, hub: &Arc<Hub>) -> Self {
+        Self { hub: Arc::clone(hub), peer: Arc::clone(&call.peer) }
     }
 
     /// Embeds the token where the SDK echoes it. `None` for an entity batch, which the worker would never answer and
@@ -107,7 +111,7 @@ impl Go {
     }
 }
 
-fn termination(token: String) -> proto::HistoryEvent {
+pub(in crate::grpc::workers) fn termination(token: String) -> proto::HistoryEvent {
     let terminated = proto::ExecutionTerminatedEvent { input: Some(token), recurse: false };
     proto::HistoryEvent {
         event_id: -1,
@@ -116,14 +120,8 @@ fn termination(token: String) -> proto::HistoryEvent {
     }
 }
 
-/// Moves the echoed token into the response's token field. Returns whether the token is only inferred, which
-/// `can_hold` allows for non-determinism.
-pub(in crate::grpc::workers) fn find_in_turn(
-    hub: &Hub,
-    latest: &Latest,
-    answer: &mut TurnAnswer,
-    can_hold: bool,
-) -> bool {
+/// Moves the echoed token into the response's token field. Returns whether the token is only inferred.
+pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer: &mut TurnAnswer) -> bool {
     let own = &answer.completion_token;
     let is_echo =
         |text: &str| if own.is_empty() { is_token(hub, token_in(text)) } else { token_in(text) == own };
@@ -140,7 +138,7 @@ pub(in crate::grpc::workers) fn find_in_turn(
     }
     let latest = latest.answered(&answer.instance);
     let lacked = latest.filter(|_| {
-        unregistered::orchestration(answer).is_some() || can_hold && replay_check::reported(answer).is_some()
+        unregistered::orchestration(answer).is_some() || replay_check::reported(answer).is_some()
     });
     let echo = echo.as_ref().and_then(repeated).map(|text| token_in(text).to_owned());
     let is_inferred = echo.is_none() && lacked.is_some();
@@ -153,7 +151,7 @@ fn token_in(echo: &str) -> &str {
 }
 
 /// The echoed text, if the action results from a termination.
-fn repeated(action: &Action) -> Option<&str> {
+pub(in crate::grpc::workers) fn repeated(action: &Action) -> Option<&str> {
     match &action.kind {
         Some(ActionKind::CompleteOrchestration(completion))
             if completion.orchestration_status == OrchestrationStatus::Terminated as i32 =>

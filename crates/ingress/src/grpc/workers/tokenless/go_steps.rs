@@ -18,7 +18,7 @@ pub(super) const SEPARATOR: char = '.';
 /// `HistoryEvent`'s `taskScheduled`, `subOrchestrationInstanceCreated` and `timerCreated`.
 const STEP_KINDS: [u32; 3] = [6, 9, 12];
 /// Bytes of withheld events, which bounds what the response repeats. The SDK checks the other steps.
-const WITHHELD_BYTES_MAX: usize = 1 << 20;
+pub(in crate::grpc::workers) const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 const TIMER: &str = "a timer";
 
@@ -35,8 +35,8 @@ fn fingerprint(step: &str) -> String {
 }
 
 /// Removes recorded steps from a work item and appends them to `echo`. `None` if it has none.
-pub(super) fn withhold(item: &[u8], echo: &mut String) -> Option<Vec<u8>> {
-    let mut room = WITHHELD_BYTES_MAX;
+pub(in crate::grpc::workers) fn withhold(item: &[u8], echo: &mut String) -> Option<Vec<u8>> {
+    let mut room = BUFFERED_BYTES_MAX;
     with_past_events(item, |event| {
         // An omitted input may have any size.
         kind_in(event).filter(|(kind, _)| STEP_KINDS.contains(kind) && !event.ends_with(&INPUT_OMITTED))?;
@@ -65,7 +65,7 @@ fn describe(action: &Action) -> String {
 
 /// Removes the repeated steps from a response. If one differs or was not reached, the response becomes a report of
 /// non-determinism. `next_id` is the first id that the code has not used.
-pub(super) fn compare(echo: &str, next_id: i32, actions: &mut Vec<Action>) {
+pub(in crate::grpc::workers) fn compare(echo: &str, next_id: i32, actions: &mut Vec<Action>) {
     let steps = echo.split(SEPARATOR).skip(1).filter_map(|step| step.split_once(':'));
     let steps: BTreeMap<i32, &str> = steps.filter_map(|(id, it)| Some((id.parse().ok()?, it))).collect();
     let differs =

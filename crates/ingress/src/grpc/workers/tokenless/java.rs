@@ -20,13 +20,14 @@ use engine::time::Timestamp;
 use node::Hub;
 use outlast_proto::durable_task as proto;
 use partition::dispatch::{NAME_OMITTED, Task, Worker};
-use peers::work::token_of;
+use peers::gateway::work::token_of;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use proto::work_item::Request;
 use tonic::Status;
 
 use crate::grpc::call::Call;
+use crate::grpc::origin::Origin;
 
 /// The user agent of gRPC for Java.
 const AGENT: &str = "grpc-java";
@@ -129,7 +130,7 @@ fn event_fields(bytes: &[u8], list: u32) -> impl Iterator<Item = Field> {
     events.flat_map(move |event| fields(bytes, event.value))
 }
 
-fn events_sent_are_children(item: &mut BytesMut) {
+pub(in crate::grpc::workers) fn events_sent_are_children(item: &mut BytesMut) {
     let kinds = event_fields(item, ORCHESTRATOR_PAST_EVENTS);
     let sent: Vec<usize> = kinds.filter(|kind| kind.number == EVENT_SENT).map(|kind| kind.key).collect();
     for key in sent {
@@ -165,7 +166,7 @@ fn fields(bytes: &[u8], within: Range<usize>) -> impl Iterator<Item = Field> {
 }
 
 /// Whether the caller's SDK is Java's.
-pub(in crate::grpc::workers) fn speaks(call: &Call) -> bool {
+pub(in crate::grpc::workers) fn speaks(call: &Origin) -> bool {
     call.agent().is_some_and(|agent| agent.contains(AGENT))
 }
 

@@ -4,7 +4,7 @@
 //! token replaces it, so the response still identifies the exact delivery.
 
 pub(super) mod go;
-mod go_steps;
+pub(super) mod go_steps;
 pub(super) mod java;
 
 use std::sync::Arc;
@@ -26,16 +26,11 @@ pub(super) enum Tokenless {
 }
 
 impl Tokenless {
-    /// Detects a tokenless SDK. `asks_for_nothing` means that its request is empty.
-    pub(super) fn of(
-        call: &Call,
-        hub: &Arc<Hub>,
-        worker: &mut Worker,
-        asks_for_nothing: bool,
-    ) -> Option<Self> {
+    /// Detects a tokenless SDK. `is_early_go` is [`Go::speaks`].
+    pub(super) fn of(call: &Call, hub: &Arc<Hub>, worker: &mut Worker, is_early_go: bool) -> Option<Self> {
         Java::of(call, hub, worker)
             .map(Self::Java)
-            .or_else(|| Go::of(call, hub, asks_for_nothing).map(Self::Go))
+            .or_else(|| is_early_go.then(|| Self::Go(Go::new(call, hub))))
     }
 
     /// Embeds the token where the SDK echoes it. `None` if the worker would never answer the item; it then goes to

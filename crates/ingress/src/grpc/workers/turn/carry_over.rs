@@ -5,11 +5,15 @@
 //! carries over arrived after the code had continued as new.
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, EventKind, EventRaised, HistoryEvent};
-use engine::partition::command::Moment;
+use engine::time::StoredTimestamp;
 use outlast_proto::durable_task::OrchestrationStatus;
 
 /// If the actions continue as new, turns the events that they send to `instance` into carried-over events.
-pub(in crate::grpc) fn carry_over_own_events(actions: &mut Vec<Action>, instance: &str, now: Moment) {
+pub(in crate::grpc) fn carry_over_own_events(
+    actions: &mut Vec<Action>,
+    instance: &str,
+    now: StoredTimestamp,
+) {
     if continuation(actions).is_none() {
         return;
     }

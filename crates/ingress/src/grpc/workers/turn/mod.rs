@@ -192,7 +192,7 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     if let ActionKind::SendEntityMessage(message) = kind
         && let Some(EntityMessage::EntityOperationSignaled(signal)) = &mut message.kind
     {
-        // An Outlast extension: orchestrations cannot set it in the protocol, and older nodes would drop it.
+        // An Outlast extension: orchestrations cannot set it in the protocol.
         signal.trace = None;
     }
     let verdict = match kind {

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 // Linking it replaces malloc with the allocator that Outlast's worker uses.
 use libmimalloc_sys as _;
 use restate_sdk::prelude::*;
+use serde_json::value::RawValue;
 
 struct Bench;
 
@@ -15,8 +16,9 @@ impl Bench {
     async fn sequence(&self, ctx: Context<'_>, first: u64) -> Result<String, HandlerError> {
         let mut greetings = String::new();
         for number in first..first + 5 {
-            let greeting: String = ctx.run(move || async move { Ok(format!("Hello {number}!")) }).await?;
-            greetings.push_str(&greeting);
+            let step = move || async move { Ok(Json(results::result(&number.to_string())?)) };
+            let result: Json<Box<RawValue>> = ctx.run(step).await?;
+            greetings.push_str(results::greeting(&result.0));
         }
         Ok(greetings)
     }

@@ -7,7 +7,7 @@ use super::*;
 use crate::dispatch::Coordinator;
 
 fn limit(max_concurrent: Option<u32>, rate: Option<Rate>) -> ActivityLimit {
-    ActivityLimit { name: "n".into(), max_concurrent, rate, timeout_ms: None }
+    ActivityLimit { name: "n".into(), max_concurrent, rate, ..ActivityLimit::default() }
 }
 
 #[test]

@@ -4,12 +4,15 @@ use engine::catalog::HubLimits;
 use engine::id::{InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::ActivityKey;
 
+mod after_backup;
 mod eviction;
+mod heartbeats;
 mod holding;
 mod isolation;
 mod limits;
 mod ownership;
 mod retention;
+mod tenants;
 mod timeouts;
 mod unresponsive;
 mod workers;
@@ -32,7 +35,7 @@ fn activity(instance: &str, ordinal: u32) -> Work {
 }
 
 fn named(work: Work, name: &str, version: &str) -> Offer {
-    Offer { partition: HOME, work, name: name.into(), version: version.into() }
+    Offer { partition: HOME, work, name: name.into(), version: version.into(), tenancy: None }
 }
 
 fn slots(turns: u32, activities: u32) -> PerKind<u32> {
@@ -541,8 +544,8 @@ fn random_walk(seed: u64) {
         table.limit(ActivityLimit {
             name: "y".into(),
             max_concurrent: Some(2),
-            rate: None,
             timeout_ms: Some(5_000),
+            ..ActivityLimit::default()
         });
     }
     let mut workers = Vec::new();

@@ -57,7 +57,7 @@ fn only_workers_at_the_owners_site_receive_work() {
     assert_eq!(table.works(), []);
     let status = table.matcher.standings(&InstanceId::parse("a").expect("an id"));
     assert!(
-        status.iter().all(|work| work.whose.site.as_deref() == Some("west")
+        status.iter().all(|work| work.worker_filter.site.as_deref() == Some("west")
             && (work.stage, work.standing_by) == (Stage::NoWorker, 1)),
         "{status:?}"
     );
@@ -123,7 +123,10 @@ fn a_policy_lets_workers_of_other_sites_run_what_it_names() {
     table.matcher.allow(&policy);
     assert_eq!(table.works(), [], "these workers are not yet allowed");
     let status = table.matcher.standings(&InstanceId::parse("a").expect("an id"));
-    assert!(status.iter().any(|work| work.whose.trusted.is_some() && work.standing_by == 1), "{status:?}");
+    assert!(
+        status.iter().any(|work| work.worker_filter.trusted.is_some() && work.standing_by == 1),
+        "{status:?}"
+    );
     table.matcher.allow(&LeasePolicy { grants: trusts("north"), ..policy.clone() });
     assert_eq!(table.works(), []);
     table.matcher.allow(&LeasePolicy { grants: trusts("east"), ..policy.clone() });
@@ -140,7 +143,7 @@ fn only_workers_of_the_owners_app_receive_work() {
     table.offer(&turn("a"));
     assert_eq!(table.one().stream, unnamed, "a hub without an app accepts every worker");
     table.matcher.owned_by(HOME, Owner { app: "blue".into(), ..owner(0, "west") });
-    let green = table.worker_of(("west", "green"), 9, 9);
+    table.worker_of(("west", "green"), 9, 9);
     table.offer(&activity("a", 1));
     assert_eq!(table.works(), [], "neither another app's worker nor one of none");
     let worker = table.worker_of(("west", "blue"), 9, 9);
@@ -152,7 +155,30 @@ fn only_workers_of_the_owners_app_receive_work() {
     table.matcher.disconnect(worker);
     assert_eq!(table.works(), [], "what every site may run is still the app's");
     table.matcher.allow(&LeasePolicy { ownership: Ownership::EverySite.into(), ..LeasePolicy::default() });
-    assert!(table.taken().iter().any(|out| out.stream == green));
+    assert_eq!(table.works(), [], "also if every site works");
+    table.matcher.check();
+}
+
+#[test]
+fn when_every_site_works_the_leaders_site_goes_first_and_rules_and_drains_hold() {
+    let mut table = Table::new();
+    table.matcher.locate("east");
+    table.matcher.owned_by(HOME, owner(0, "west"));
+    let policy = LeasePolicy { ownership: Ownership::EverySite.into(), ..LeasePolicy::default() };
+    table.matcher.allow(&policy);
+    let (west, east) = (table.worker_at("west", 9, 9), table.worker_at("east", 2, 9));
+    for (id, worker) in [("a", east), ("b", east), ("c", west)] {
+        table.offer(&turn(id));
+        assert_eq!(table.one().stream, worker, "{id}");
+    }
+    let rule =
+        ActivityPlace { activity: "n".to_owned(), rule: PlaceRule::OneSite.into(), site: "west".to_owned() };
+    table.matcher.allow(&LeasePolicy { activities: vec![rule], ..policy.clone() });
+    table.offer(&activity("a", 1));
+    assert_eq!(table.one().stream, west, "without a grant");
+    table.matcher.allow(&LeasePolicy { drained: vec!["east".to_owned()], ..policy });
+    table.offer(&activity("a", 2));
+    assert_eq!(table.one().stream, west);
     table.matcher.check();
 }
 

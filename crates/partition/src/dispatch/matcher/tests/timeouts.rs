@@ -20,7 +20,7 @@ fn a_hung_activity_fails_and_leaves_a_slot() {
             table.wait(1_000);
         }
         let failure = taken.pop().unwrap();
-        assert_eq!((taken.len(), failure.timed_out), (copies, Some(Duration::from_secs(3))));
+        assert_eq!((taken.len(), failure.verdict), (copies, Some(Verdict::TimedOut(Duration::from_secs(3)))));
         table.matcher.nothing(failure.hand_out);
         table.offer(&activity("healthy", 0));
         assert_eq!(table.works(), [activity("healthy", 0)]);

@@ -1,7 +1,7 @@
 //! Delivers a work item, from a granted slot to the bytes on the worker's stream.
 
 pub(super) mod backlog;
-pub(super) mod narrowing;
+pub(super) mod batch_size_limits;
 pub(super) mod route;
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use self::backlog::Reading;
 use self::route::Route;
 use super::Dispatch;
 use crate::dispatch::lanes::StreamId;
-use crate::dispatch::matcher::Assignment;
+use crate::dispatch::matcher::{Assignment, Verdict};
 use crate::dispatch::offer::{Kind, PerKind, Work};
 use crate::dispatch::size::is_near_limit;
 use crate::dispatch::token::TokenRef;
@@ -76,8 +76,8 @@ impl Grant {
     pub fn deliver(mut self, mut item: Item) -> Option<Command> {
         self.open = false;
         let shell = &self.dispatch.0;
-        if let Some(timeout) = self.assignment.timed_out {
-            return Some(self.refuse(&item, &codes::ACTIVITY_TIMED_OUT, work_item::timed_out(timeout)));
+        if let Some(verdict) = self.assignment.verdict {
+            return Some(self.fail(&item, verdict));
         }
         let attempt = self.assignment.attempt;
         if attempt > shell.options.attempts_max {
@@ -92,7 +92,7 @@ impl Grant {
                 self.dispatch.unlock(inner);
                 return None;
             }
-            let ready = inner.narrowing.take(&self.assignment.work, batch.operations.len());
+            let ready = inner.batch_size_limits.take(&self.assignment.work, batch.operations.len());
             let taken = inner.matcher.size_batch(self.assignment.hand_out, ready);
             drop(inner);
             batch.operations.truncate(taken);
@@ -102,8 +102,8 @@ impl Grant {
         if let Item::Turn(turn, _) = &item {
             past = past.choose(turn, self.assignment.is_cached, self.assignment.turns_held);
         }
-        let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
-            Encoded::Bytes(bytes) => bytes,
+        let (bytes, size) = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
+            Encoded::Bytes(bytes, size) => (bytes, size),
             Encoded::TooLarge { bytes } => {
                 if self.route.is_none() {
                     // Its worker's limit is unknown, so the item is requeued.
@@ -122,7 +122,7 @@ impl Grant {
         if attempt == shell.options.attempts_max {
             self.record_last_attempt();
         }
-        self.warn_if_large(token.instance, bytes.len());
+        self.warn_if_large(token.instance, size);
         if let (true, Some(route)) = (self.hand_out(&item, &token, past), &self.route) {
             route.send(bytes);
         }
@@ -172,6 +172,11 @@ impl Grant {
         let (mut wanted, mut waited) = (false, None);
         self.dispatch.change(|matcher| {
             matcher.it_is(now);
+            if let Item::Activity(activity, _) = item
+                && matcher.defer_to_predecessor(*hand_out, activity.task, &activity.name)
+            {
+                return;
+            }
             (wanted, waited) = (matcher.deliver(*hand_out, token.epoch), matcher.waited(*hand_out));
             if work.kind() == Kind::Turn {
                 matcher.keeps(*hand_out, past);
@@ -191,6 +196,19 @@ impl Grant {
     pub fn nothing(mut self) {
         self.open = false;
         self.dispatch.change(|matcher| matcher.nothing(self.assignment.hand_out));
+    }
+
+    fn fail(&self, item: &Item, verdict: Verdict) -> Command {
+        let reason = match verdict {
+            Verdict::TimedOut(timeout) => work_item::timed_out(timeout),
+            Verdict::Silent(timeout) => work_item::silent(timeout),
+            Verdict::Cancelled => {
+                self.dispatch.change(|matcher| matcher.nothing(self.assignment.hand_out));
+                // The partition records the client's reason.
+                return item.mark_stuck(String::new());
+            }
+        };
+        self.refuse(item, &codes::ACTIVITY_TIMED_OUT, reason)
     }
 
     fn refuse(&self, item: &Item, code: &Code, reason: String) -> Command {

@@ -1,0 +1,117 @@
+//! The catalog leader's steps of an erasure: record it in the store, remove the rows, and renew the backup.
+
+use std::time::Duration;
+
+use archive::erasure::{Deadline, ErasureRecord};
+use archive::mutants;
+use engine::catalog::backup::{BackedUp, Erasure, ErasureStage, ErasureStep};
+use engine::catalog::{HubView, NodeState};
+use engine::id::PartitionId;
+use engine::partition::effect::Reply;
+use engine::partition::erasure::Erase;
+use engine::partition::maintenance::{Barrier, Operation};
+use engine::time::Timestamp;
+use futures_util::future::{BoxFuture, try_join_all};
+use node::Hub;
+use node::jobs::{Job, JobError, Next};
+
+use super::{Eraser, record_of};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+pub(super) struct Coordinator(pub(super) Eraser);
+
+impl Job for Coordinator {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let (eraser, mut outcome) = (&self.0, Ok(Next::Idle));
+            for job in eraser.node.catalog().backups().await?.erasures {
+                if let Some(attempt) = Box::pin(eraser.advance(&job)).await.transpose() {
+                    outcome = eraser.record(&job, attempt).await.and(outcome);
+                }
+            }
+            outcome
+        })
+    }
+}
+
+/// The latest log time of a hub's partitions.
+async fn log_time(hub: &Hub) -> Result<Timestamp, JobError> {
+    Ok(hub.maintenance_of_all().await?.iter().map(|it| it.now.into()).max().unwrap_or(Timestamp::ZERO))
+}
+
+async fn remove_rows(hub: &Hub, partition: PartitionId, job: &Erasure) -> Result<(), JobError> {
+    let mut ids = Some(job.ids.clone());
+    loop {
+        let step = Operation::Erase(Erase { id: job.id, ids: ids.take() });
+        match hub.submit_to_partition(partition, step.into()).await? {
+            Reply::Done => {}
+            Reply::Purged { .. } => return Ok(()),
+            _ => return Err(JobError(format!("partition {partition} was interrupted, and starts again"))),
+        }
+    }
+}
+
+impl Eraser {
+    /// Does the work of a stage, and returns the step that ends it.
+    async fn advance(&self, job: &Erasure) -> Result<Option<ErasureStep>, JobError> {
+        let now = self.node.time().time_of_day();
+        Ok(match job.stage() {
+            ErasureStage::Removing => {
+                let Some(view) = self.check_copies(&job.ids.hub).await? else {
+                    return Ok(Some(ErasureStep::Removed(now.into())));
+                };
+                // First, because a filter cannot find the ids again once their rows are gone.
+                self.save(&view, job, &record_of(job, now)).await?;
+                let (_, hub) = self.node.hubs().current(&view.name).await?;
+                let removals: Vec<_> = hub.partition_ids().map(|it| remove_rows(&hub, it, job)).collect();
+                try_join_all(removals).await?;
+                Some(ErasureStep::Removed(log_time(&hub).await?.into()))
+            }
+            ErasureStage::BackingUp => {
+                let until = match self.check_copies(&job.ids.hub).await?.filter(|it| it.backup.is_enabled()) {
+                    Some(view) => Some(Box::pin(self.renew_backup(&view, job)).await?.into()),
+                    None => None,
+                };
+                Some(ErasureStep::BackedUp(BackedUp { until, nodes: self.members().await? }))
+            }
+            ErasureStage::Cleaning => {
+                let members = self.members().await?;
+                job.nodes.iter().find(|it| !members.contains(it)).map(|it| ErasureStep::Cleaned(*it))
+            }
+            ErasureStage::Done => None,
+        })
+    }
+
+    /// Makes the restore points from now on independent of the objects with the data. Returns when those will be gone.
+    async fn renew_backup(&self, view: &HubView, job: &Erasure) -> Result<Timestamp, JobError> {
+        let (config, record) = (self.node.config(), record_of(job, self.node.time().time_of_day()));
+        self.save(view, job, &record).await?;
+        // Retention keeps the segment that contains a snapshot's index, so the erased entries need an earlier one.
+        for snapshot in [false, !mutants::active("erasure-without-a-snapshot")] {
+            self.flusher.flush(&view.name, Barrier { snapshot }).await?;
+        }
+        let clean_from = log_time(&self.node.hubs().current(&view.name).await?.1).await?;
+        let keep = config.faults.retention_time(DAY * view.backup.keep_days);
+        let due = clean_from.plus(keep).max(self.earlier_archives_expire(view).await?);
+        let deadline = Some(Deadline { clean_from: clean_from.into(), due: due.into() });
+        let deadline = deadline.filter(|_| !mutants::active("erasure-without-a-deadline"));
+        self.save(view, job, &ErasureRecord { deadline, ..record }).await?;
+        // Retention follows each verification, which itself takes time.
+        Ok(due.plus(2 * config.backup.verify_interval))
+    }
+
+    async fn save(&self, view: &HubView, job: &Erasure, record: &ErasureRecord) -> Result<(), JobError> {
+        if view.backup.is_enabled() && !mutants::active("erasure-not-recorded") {
+            record.save(&self.stores.bucket(&view.backup.url)?, job.id).await?;
+        }
+        Ok(())
+    }
+
+    /// The catalog of a single server lists no nodes.
+    async fn members(&self) -> Result<Vec<u64>, JobError> {
+        let (nodes, me) = (self.node.layouts().read().await?.nodes, self.node.gateway().me());
+        let others = nodes.into_iter().filter(|it| it.state != NodeState::Removed && it.id != me);
+        Ok(others.map(|it| it.id.0).chain([me.0]).collect())
+    }
+}
