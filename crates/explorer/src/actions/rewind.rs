@@ -62,13 +62,13 @@ fn render(ctx: &Context<'_>, plan: &RewindPlan, inputs: &BTreeMap<u64, String>) 
     let rows = html! {
         @for step in &plan.steps {
             tr {
-                td { (step.event) }
-                td {
+                td data-label="Event" { (step.event) }
+                td data-label="Step" {
                     (label(&step.kind)) " " strong { (clip(&step.name, 60)) }
                     @if let Some(input) = inputs.get(&step.event) { " " code.muted { (input) } }
                     @if let Some(target) = &step.target { " " (view::instance_link(ctx, target)) }
                 }
-                td { (label(&step.effect)) }
+                td data-label="Effect" { (label(&step.effect)) }
             }
         }
     };

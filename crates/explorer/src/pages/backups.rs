@@ -118,10 +118,10 @@ fn history_table(list: &ArchiveList) -> Markup {
     let rows = html! {
         @for it in list.history.iter().rev() {
             tr {
-                td { (exact(&it.at)) }
-                td { (it.cause) @if let Some(url) = &it.moved_to { " to " code { (url) } } }
-                td { code { (it.archive) } } td { code { (it.cluster) } }
-                td {
+                td data-label="Time" { (exact(&it.at)) }
+                td data-label="Event" { (it.cause) @if let Some(url) = &it.moved_to { " to " code { (url) } } }
+                td data-label="Archive" { code { (it.archive) } } td data-label="Cluster" { code { (it.cluster) } }
+                td data-label="Data from" {
                     @if let Some(parent) = &it.parent { code { (parent) } }
                     @if let Some(at) = &it.restored_to { " at " (exact(at)) }
                 }
@@ -143,7 +143,8 @@ fn restore_table(ctx: &Context<'_>, list: &RestoreList) -> Markup {
             tr {
                 td { (restore::badge(it.state)) }
                 td { a href=(ctx.url("restore", &[("id", &it.id.to_string())])) { "Restore " (it.id) } }
-                td { (it.hub) } td { (exact(&it.at)) } td { (it.by) } td { (relative(&it.started_at, ctx.now)) }
+                td data-label="Hub" { (it.hub) } td data-label="Restore point" { (exact(&it.at)) }
+                td data-label="By" { (it.by) } td data-label="Started" { (relative(&it.started_at, ctx.now)) }
             }
         }
     };

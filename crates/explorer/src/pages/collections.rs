@@ -60,10 +60,10 @@ async fn collections(ctx: &Context<'_>) -> Result<Markup> {
         @for it in &list.collections {
             tr {
                 td { a href=(link(it)) { (it.name) } }
-                td { (it.partition) }
-                td { (number(it.count)) }
-                td { (bytes(it.bytes)) }
-                td { (relative(&it.modified_at, ctx.now)) }
+                td data-label="Partition" { (it.partition) }
+                td data-label="Count" { (number(it.count)) }
+                td data-label="Size" { (bytes(it.bytes)) }
+                td data-label="Modified" { (relative(&it.modified_at, ctx.now)) }
             }
         }
     };
@@ -86,11 +86,11 @@ async fn active_processes(ctx: &Context<'_>) -> Result<Markup> {
     let rows = html! {
         @for partition in 0..list.partitions {
             tr {
-                td { (partition) }
+                td data-label="Partition" { (partition) }
                 @if let Some(it) = list.processes.iter().find(|it| it.partition == partition) {
-                    td { (it.holder) }
-                    td { (it.fence) }
-                    td { (relative(&it.since, ctx.now)) }
+                    td data-label="Process" { (it.holder) }
+                    td data-label="Fencing token" { (it.fence) }
+                    td data-label="Active since" { (relative(&it.since, ctx.now)) }
                 } @else if list.unavailable.contains(&partition) {
                     td colspan="3" { (view::unknown()) }
                 } @else {

@@ -62,8 +62,9 @@ fn readiness(ctx: &Context<'_>, list: &DrillList) -> Markup {
             @let last = list.drills.iter().rfind(|it| it.kind == kind && it.state == DrillState::Passed);
             tr {
                 td { (title(kind)) }
-                td { (last.map_or_else(|| view::badge(Tone::Neutral, "Never"), |it| relative(&it.started_at, ctx.now))) }
-                td { (time(last.and_then(|it| it.rto_ms))) } td { (time(last.and_then(|it| it.rpo_ms))) }
+                td data-label="Passed" { (last.map_or_else(|| view::badge(Tone::Neutral, "Never"), |it| relative(&it.started_at, ctx.now))) }
+                td data-label="RTO" { (time(last.and_then(|it| it.rto_ms))) }
+                td data-label="RPO" { (time(last.and_then(|it| it.rpo_ms))) }
                 td { code { "outlast drill run " (kind) } }
             }
         }
@@ -77,8 +78,9 @@ fn history(ctx: &Context<'_>, list: &DrillList) -> Markup {
             tr {
                 td { (badge(it.state)) }
                 td { a href=(ctx.url("drill", &[("id", &it.id.to_string())])) { "Drill " (it.id) } }
-                td { (title(&it.kind)) } td { (time(it.rto_ms)) } td { (time(it.rpo_ms)) }
-                td { (it.by) } td { (relative(&it.started_at, ctx.now)) }
+                td data-label="Kind" { (title(&it.kind)) }
+                td data-label="RTO" { (time(it.rto_ms)) } td data-label="RPO" { (time(it.rpo_ms)) }
+                td data-label="By" { (it.by) } td data-label="Started" { (relative(&it.started_at, ctx.now)) }
             }
         }
     };
@@ -96,8 +98,9 @@ fn fault_table(ctx: &Context<'_>, list: &FaultList) -> Markup {
             @let is_active = it.state == FaultState::Active;
             tr {
                 td { (view::badge(if is_active { Tone::Warning } else { Tone::Neutral }, &label(it.state.as_str()))) }
-                td { (it.id) } td { (title(&it.kind)) } td { (it.target) } td { (it.by) }
-                td { (relative(&it.ends_at, ctx.now)) }
+                td data-label="ID" { (it.id) } td data-label="Kind" { (title(&it.kind)) }
+                td data-label="Target" { (it.target) } td data-label="By" { (it.by) }
+                td data-label="End" { (relative(&it.ends_at, ctx.now)) }
                 td { @if is_active { (actions::button(ctx, "fault stop", &it.id.to_string())) } }
             }
         }
@@ -130,7 +133,10 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
 fn report(report: &DrillReport) -> Markup {
     let checks = html! {
         @for it in &report.checks {
-            tr { td { (outcome(it.passed)) } td { (sentence(&it.name)) } td { (it.target) } td { (it.measured) } }
+            tr {
+                td { (outcome(it.passed)) } td { (sentence(&it.name)) }
+                td data-label="At most" { (it.target) } td data-label="Measured" { (it.measured) }
+            }
         }
     };
     let bullets = |items: &[String]| html! { ul { @for item in items { li { (view::prose(item)) } } } };

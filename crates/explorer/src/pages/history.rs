@@ -76,10 +76,10 @@ fn row(ctx: &Context<'_>, id: &str, event: &HistoryEvent) -> Markup {
         |part: &str| ctx.url("download", &[("id", id), ("part", part), ("event", &event.number.to_string())]);
     html! {
         tr.muted[event.kind.starts_with("Orchestrator")] {
-            td.nowrap { (event.number) }
-            td { time datetime=(event.at) title=(event.at) { (zone::show(&event.at, "%T%.3f")) } }
-            td.nowrap { (event.kind) }
-            td.nowrap { @if let Some(task) = event.task { (task) } }
+            td.nowrap data-label="#" { (event.number) }
+            td data-label="Time" { time datetime=(event.at) title=(event.at) { (zone::show(&event.at, "%T%.3f")) } }
+            td.nowrap data-label="Event" { (event.kind) }
+            td.nowrap data-label="Task" { @if let Some(task) = event.task { (task) } }
             td {
                 @if let Some(name) = &event.name { (clip(name, 80)) " " }
                 @if let Some(other) = event.instance.as_ref().filter(|it| *it != id) {

@@ -35,10 +35,10 @@ pub(crate) fn panel(links: &[HubLink]) -> Markup {
     let rows = html! {
         @for link in links { tr {
             td { a href=(url("links", &[("hub", &link.hub)])) { strong { (link.hub) } } }
-            td { @if link.role == LinkRole::Standby { "Standby" } @else { "Owner" } }
-            td { (state(link)) }
-            td { (or(&link.owner_address, "Unknown")) }
-            td { (known(link.lag_ms.map(millis))) }
+            td data-label="This cluster" { @if link.role == LinkRole::Standby { "Standby" } @else { "Owner" } }
+            td data-label="State" { (state(link)) }
+            td data-label="Owner" { (or(&link.owner_address, "Unknown")) }
+            td data-label="Lag" { (known(link.lag_ms.map(millis))) }
         } }
     };
     let table = view::table(&["Hub", "This cluster", "State", "Owner", "Lag"], &rows);
@@ -88,10 +88,10 @@ fn summary(ctx: &Context<'_>, link: &HubLink) -> Markup {
     let receipts = html! {
         @for it in link.receipts.iter().rev() { tr {
             td { a href=(ctx.url("link-receipt", &[("id", hub), ("number", &it.id.to_string())])) { (title(it)) } }
-            td { (it.to) }
-            td { (it.by) }
-            td { (relative(&it.at, ctx.now)) }
-            td { (loss(it)) }
+            td data-label="To" { (it.to) }
+            td data-label="By" { (it.by) }
+            td data-label="When" { (relative(&it.at, ctx.now)) }
+            td data-label="Lost requests" { (loss(it)) }
         } }
     };
     html! {
@@ -173,7 +173,8 @@ pub(crate) async fn receipt(ctx: &Context<'_>) -> Result<Page> {
     let replay = CommandLine::new("link replay").argument(&it.hub).argument(&id.to_string()).to_string();
     let rows = html! {
         @for lost in it.lost_requests.iter().take(LOST_SHOWN) { tr {
-            td { (lost.position) } td { (exact(&lost.at)) } td { (lost.kind) } td { (lost.id) } td { (lost.name) }
+            td data-label="Position" { (lost.position) } td data-label="Time" { (exact(&lost.at)) }
+            td data-label="Kind" { (lost.kind) } td data-label="ID" { (lost.id) } td data-label="Name" { (lost.name) }
         } }
     };
     let lost = html! {

@@ -113,7 +113,7 @@ fn grid(ctx: &Context<'_>, topology: &Topology, depth: usize, lost: &[u64]) -> M
             tbody {
                 @for row in rows { tr {
                     @if has_upgrade_domains { th scope="row" { (row.as_deref().unwrap_or("None")) } }
-                    @for column in &columns { td { div.tiles {
+                    @for column in &columns { td data-label=(column) { div.tiles {
                         @for node in &topology.nodes {
                             @if node.upgrade_domain == *row && domain(node, depth) == *column {
                                 (tile(ctx, topology, node, lost.contains(&node.id)))

@@ -19,9 +19,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             @let number = partition.partition;
             tr {
                 td { a href=(topology::partition_url(hub, number)) { (hub) "/" (number) } }
-                td { (label(topology::role(partition, replica))) }
-                td { (topology::lag(replica.lag)) }
-                td { (topology.health_of(&format!("hub/{hub}/{number}"))) }
+                td data-label="Role" { (label(topology::role(partition, replica))) }
+                td data-label="Lag" { (topology::lag(replica.lag)) }
+                td data-label="Partition health" { (topology.health_of(&format!("hub/{hub}/{number}"))) }
             }
         }
     };

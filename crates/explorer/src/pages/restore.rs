@@ -17,6 +17,7 @@ use crate::view::{self, Page, Tone, fact};
 
 /// The refusal of a plan whose hub has changed since its preview.
 const PLAN_OUTDATED: &str = "OL-6240";
+const COUNT_COLUMNS: [&str; 5] = ["Kind", "Unchanged", "Rolled back", "Left out", "Brought back"];
 
 pub(super) fn badge(state: RestoreState) -> Markup {
     match state {
@@ -108,7 +109,7 @@ fn preview(plan: &PlannedRestore) -> Markup {
             p { "The restored hub starts frozen, so you can inspect it before any work runs." }
             @if let Some(preview) = &plan.preview {
                 @for gap in &preview.incomplete { (view::notice(Tone::Unknown, "Not examined", gap)) }
-                (view::table(&["Kind", "Unchanged", "Rolled back", "Left out", "Brought back"], &html! {
+                (view::table(&COUNT_COLUMNS, &html! {
                     (counts("Instances", preview.instances.as_ref()))
                     (counts("Entities", preview.entities.as_ref()))
                     @if preview.collections.is_some() { (counts("Collections", preview.collections.as_ref())) }
@@ -120,8 +121,8 @@ fn preview(plan: &PlannedRestore) -> Markup {
                             .flat_map(|it| &it.samples) {
                             tr {
                                 td.id { (it.id) }
-                                td { (it.before.as_deref().unwrap_or("Absent")) }
-                                td { (it.after.as_deref().unwrap_or("Absent")) }
+                                td data-label="At the restore point" { (it.before.as_deref().unwrap_or("Absent")) }
+                                td data-label="Now" { (it.after.as_deref().unwrap_or("Absent")) }
                             }
                         }
                     }))
@@ -140,7 +141,14 @@ fn preview(plan: &PlannedRestore) -> Markup {
 fn counts(name: &str, differences: Option<&Differences>) -> Markup {
     let counts =
         differences.map_or([None; 4], |it| [it.unchanged, it.changed, it.added, it.removed].map(Some));
-    html! { tr { td { (name) } @for count in counts { td { (view::count(count)) } } } }
+    html! {
+        tr {
+            td { (name) }
+            @for (column, count) in COUNT_COLUMNS[1..].iter().zip(counts) {
+                td data-label=(column) { (view::count(count)) }
+            }
+        }
+    }
 }
 
 fn repeated(title: &str, work: &RepeatedWork) -> Markup {

@@ -163,19 +163,19 @@ pub(super) fn receipt_table(ctx: &Context<'_>, receipts: &[LeaseReceipt]) -> Mar
     let rows = html! {
         @for it in receipts.iter().rev() {
             tr {
-                td { (it.epoch) }
-                td {
+                td data-label="Epoch" { (it.epoch) }
+                td data-label="Cause" {
                     (view::badge(
                         if it.cause == "failover" { Tone::Warning } else { Tone::Neutral },
                         &cause(&it.cause),
                     ))
                 }
-                td { (route(it)) @if let Some(reason) = &it.reason { " " span.tag { (label(reason)) } } }
-                td { (relative(&it.ended_at, ctx.now)) }
-                td { (or(&it.by, "–")) }
-                td { @if let Some(pause) = it.pause_ms { (millis(pause)) } @else { (view::unknown()) } }
-                td { (view::count(it.activities_open)) }
-                td {
+                td data-label="Move" { (route(it)) @if let Some(reason) = &it.reason { " " span.tag { (label(reason)) } } }
+                td data-label="When" { (relative(&it.ended_at, ctx.now)) }
+                td data-label="By" { (or(&it.by, "–")) }
+                td data-label="Downtime" { @if let Some(pause) = it.pause_ms { (millis(pause)) } @else { (view::unknown()) } }
+                td data-label="Open activities" { (view::count(it.activities_open)) }
+                td data-label="Unknown outcomes" {
                     @if it.unknown_writes.is_empty() { "None recorded" } @else {
                         details {
                             summary { (plural(it.unknown_writes.len() as u64, "write")) }

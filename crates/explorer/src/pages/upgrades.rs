@@ -83,10 +83,10 @@ fn row(node: &UpgradeNode) -> Markup {
     };
     html! {
         tr {
-            td { (node.domain) }
-            td { (node.name) }
-            td { (view::badge(tone, &label(&node.state))) }
-            td { code { (clip(&node.previous, 12)) } }
+            td data-label="Upgrade domain" { (node.domain) }
+            td data-label="Node" { (node.name) }
+            td data-label="State" { (view::badge(tone, &label(&node.state))) }
+            td data-label="Previous version" { code { (clip(&node.previous, 12)) } }
         }
     }
 }

@@ -117,10 +117,10 @@ fn limit_table(limits: &HubLimits) -> Markup {
         @for it in &limits.activities {
             tr {
                 td { (it.name) }
-                td { @if let Some(count) = it.max_concurrent { (count) } @else { "Unlimited" } }
-                td { (it.rate.as_deref().unwrap_or("Unlimited")) }
-                td { (it.timeout.as_deref().unwrap_or("Default")) }
-                td { (it.heartbeat_timeout.as_deref().unwrap_or("None")) }
+                td data-label="Concurrency" { @if let Some(count) = it.max_concurrent { (count) } @else { "Unlimited" } }
+                td data-label="Rate" { (it.rate.as_deref().unwrap_or("Unlimited")) }
+                td data-label="Timeout" { (it.timeout.as_deref().unwrap_or("Default")) }
+                td data-label="Heartbeat timeout" { (it.heartbeat_timeout.as_deref().unwrap_or("None")) }
             }
         }
     };
