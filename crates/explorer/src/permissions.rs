@@ -25,6 +25,11 @@ fn grants(role: &str, action: Action) -> bool {
 }
 
 impl Context<'_> {
+    /// Whether the user may read the pages about the whole cluster, such as a node or Recovery.
+    pub(crate) fn may_read_cluster(&self) -> bool {
+        self.may(Need::Node(Action::Read))
+    }
+
     pub(crate) fn may(&self, need: Need) -> bool {
         let (Some(credential), Some(action)) = (&self.session.credential, need.action()) else { return true };
         // An OIDC token may limit only some of its roles to hubs.

@@ -490,6 +490,7 @@ pub(super) const ACTIONS: &[Action] = &[
         fields: &[
             HUB_TARGET,
             field("accept-single-copy", "Thaw even with fewer replicas than the minimum", Flag),
+            field("yes", "In a takeover: I attest that the source cluster cannot run", Flag),
         ],
         need: need::<api::ThawHub>(),
         call: thaw,
@@ -701,6 +702,7 @@ fn plan_restore(hub: &str, form: &Params) -> Result<Call> {
 }
 
 fn thaw(hub: &str, form: &Params) -> Result<Call> {
-    let query = api::ThawQuery { accept_single_copy: form.has("accept-single-copy"), ..Default::default() };
+    let (accept_single_copy, attest_source_dead) = (form.has("accept-single-copy"), form.has("yes"));
+    let query = api::ThawQuery { accept_single_copy, attest_source_dead, ..Default::default() };
     Ok(api::thaw_hub(hub, &query).into())
 }

@@ -27,7 +27,7 @@ pub(super) fn card(ctx: &Context<'_>, id: &str, open: &OpenActivities) -> Markup
                 td data-label="Since" { (time(&it.since)) }
                 td data-label="Worker" {
                     @if let Some(worker) = &it.worker { (worker) " " }
-                    @if let Some(node) = &it.node { "at " a href=(ctx.url("node", &[("id", node)])) { (node) } }
+                    @if let Some(node) = &it.node { "at " (view::node_link(ctx, node, node)) }
                 }
                 td data-label="Heartbeat" { (time(&it.heartbeat_at)) }
                 td data-label="Progress" {

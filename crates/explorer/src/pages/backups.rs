@@ -33,9 +33,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     );
     let hub = of_hub(status.as_ref().ok(), &ctx.hub);
     let is_disabled = hub.is_some_and(|hub| hub.url.is_none());
+    let may_thaw = hub.is_some_and(|hub| !hub.freezes.is_empty()) && is_thaw_possible(ctx).await;
     let body = html! {
         @if let Err(problem) = &status { (view::problem(problem)) }
-        @if let Some(hub) = hub { (summary(ctx, hub)) }
+        @if let Some(hub) = hub { (view::frozen(ctx, &hub.freezes)) (summary(ctx, hub)) }
         @if archives.is_ok() || !is_disabled {
             (view::card(
                 "Restorable range",
@@ -45,16 +46,24 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         @if let Some(list) = archives.as_ref().ok().filter(|it| it.history.len() > 1) {
             (view::card("History", &history_table(list)))
         }
-        (view::card("Restores", &restores.map_or_else(|it| view::problem(&it), |it| restore_table(ctx, &it))))
+        @if ctx.may_read_cluster() {
+            (view::card("Restores", &restores.map_or_else(|it| view::problem(&it), |it| restore_table(ctx, &it))))
+        }
     };
     let buttons = html! {
-        @if hub.is_some_and(|hub| !hub.freezes.is_empty()) { (actions::button(ctx, "hub thaw", "")) }
+        @if may_thaw { (actions::button(ctx, "hub thaw", "")) }
         (actions::button(ctx, if is_disabled { "backup enable" } else { "backup create" }, ""))
         @if archives.is_ok() {
             (actions::button(ctx, "backup verify", "")) (actions::button(ctx, "hub restore", ""))
         }
     };
     Page { buttons, ..Page::live("Backups", body) }
+}
+
+/// A hub cannot be thawed while a recovery, restore, import or switchover holds it.
+async fn is_thaw_possible(ctx: &Context<'_>) -> bool {
+    let query = api::ThawQuery { dry_run: true, ..Default::default() };
+    actions::is_allowed(ctx, "hub thaw") && ctx.api.call(api::thaw_hub(&ctx.hub, &query)).await.is_ok()
 }
 
 fn summary(ctx: &Context<'_>, hub: &HubBackupStatus) -> Markup {

@@ -8,7 +8,7 @@ use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
 use crate::view::format::{between, clip, label, number, parse_time, relative, rfc3339};
-use crate::view::{self, Page, Tone, value};
+use crate::view::{self, Page, value};
 
 pub(super) const PAGE_SIZE: usize = 50;
 /// After this long, a search returns what it has, with a link to continue.
@@ -19,11 +19,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         tokio::join!(ctx.read(api::show_hub(&ctx.hub)), search(ctx), failures::selected(ctx));
     let body = html! {
         div.banners {
-            @if let Some(hub) = hub.as_ref().ok().filter(|hub| !hub.freezes.is_empty()) {
-                (view::notice(Tone::Warning, &format!("This task hub is frozen ({})", hub.freezes.join(", ")),
-                    "No work runs until it is resumed."))
-                p { a href=(ctx.url("recovery", &[])) { "The Recovery page has the next step." } }
-            }
+            @if let Ok(hub) = &hub { (view::frozen(ctx, &hub.freezes)) }
             @if let Ok(list) = &list { (view::staleness(list.as_of.as_ref())) (filters::unevaluated(list.scan.as_ref())) }
             (cause)
         }

@@ -20,9 +20,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         @for replica in &partition.replicas {
             @let node = replica.node.to_string();
             tr {
-                td {
-                    a href=(ctx.url("node", &[("id", &node)])) { (replica.node_name.as_ref().unwrap_or(&node)) }
-                }
+                td { (view::node_link(ctx, &node, replica.node_name.as_ref().unwrap_or(&node))) }
                 td { (replica.replica) }
                 td { (label(topology::role(&partition, replica))) }
                 td { (topology::lag(replica.lag)) }

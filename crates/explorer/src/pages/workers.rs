@@ -74,8 +74,7 @@ fn worker_table(ctx: &Context<'_>, list: &WorkerList) -> Markup {
                 }
                 td { code { (address) } p.muted { (agent) } }
                 td.nowrap data-label="Node" {
-                    @if it.node.is_empty() { "This node" }
-                    @else { a href=(ctx.url("node", &[("id", &it.node)])) { (it.node) } }
+                    @if it.node.is_empty() { "This node" } @else { (view::node_link(ctx, &it.node, &it.node)) }
                 }
                 td data-label="Site" { (or(&it.site, "–")) }
                 td data-label="App" { (or(&it.app, "–")) }

@@ -231,6 +231,11 @@ pub(crate) fn instance_link(ctx: &Context<'_>, id: &str) -> Markup {
     html! { a.id href=(ctx.url(if is_entity(id) { "entity" } else { "instance" }, &[("id", id)])) { (id) } }
 }
 
+/// A node's name, as a link if the user may open it.
+pub(crate) fn node_link(ctx: &Context<'_>, id: &str, name: &str) -> Markup {
+    html! { @if ctx.may_read_cluster() { a href=(ctx.url("node", &[("id", id)])) { (name) } } @else { (name) } }
+}
+
 /// Links to the first and next page of a list with cursors.
 pub(crate) fn pager(ctx: &Context<'_>, page: &str, next: Option<&str>) -> Markup {
     html! {
@@ -265,6 +270,21 @@ pub(crate) fn staleness(as_of: Option<&AsOf>) -> Markup {
 pub(crate) fn missing_nodes(names: &[String]) -> Markup {
     let text = format!("These nodes did not respond and are left out: {}.", names.join(", "));
     html! { @if !names.is_empty() { (notice(Tone::Unknown, "Incomplete", &text)) } }
+}
+
+/// Says why the selected hub is frozen, if it is.
+pub(crate) fn frozen(ctx: &Context<'_>, reasons: &[String]) -> Markup {
+    html! {
+        @if !reasons.is_empty() {
+            div.notice.warning {
+                strong { "This task hub is frozen (" (reasons.join(", ")) ")" }
+                p {
+                    "No work runs until it is resumed. "
+                    @if ctx.may_read_cluster() { a href=(ctx.url("recovery", &[])) { "See the next step" } }
+                }
+            }
+        }
+    }
 }
 
 pub(crate) fn not_serving(ctx: &Context<'_>) -> Markup {
