@@ -146,9 +146,8 @@ pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
     let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };
-    Ok(Reply::Redirect(
-        ctx.url(action.result, &[("id", id), ("done", done), ("dry-run", ctx.params.get("dry-run"))]),
-    ))
+    let [dry_run, prefix] = ["dry-run", "prefix"].map(|name| (name, ctx.params.get(name)));
+    Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done), dry_run, prefix])))
 }
 
 pub(crate) fn effect(verb: &str) -> Result<&'static str> {

@@ -19,7 +19,13 @@ const TIMER_SEARCH_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let id = ctx.params.required("id")?;
-    let instance = ctx.read(api::show_instance(&ctx.hub, id)).await?;
+    let instance = match ctx.read(api::show_instance(&ctx.hub, id)).await {
+        Err(problem) if problem.status == 404 && ctx.session.hubs.contains(&ctx.hub) => {
+            let buttons = html! { a.button href=(ctx.url("purges", &[("id", id)])) { "Was it purged?" } };
+            return Ok(Page { buttons, ..Page::failed(&problem) });
+        }
+        found => found?,
+    };
     let shows_history = ctx.params.get("tab") == "history";
     let tab = if shows_history {
         history::render(ctx, &instance).await
@@ -31,16 +37,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let body = html! {
         div.banners {
             (view::staleness(instance.as_of.as_ref()))
-            @if let Some(it) = &instance.waiting_for {
-                div.notice.(if it.code.is_some() { Tone::Warning } else { Tone::Active }) {
-                    strong {
-                        (view::prose(&waiting(it))) " " (view::code(it.code.as_deref().unwrap_or_default()))
-                    }
-                    @if let Some(due) = &timer {
-                        p { "The next timer is due at " (deadline(due, ctx.now)) ". The code may also be waiting for an event." }
-                    }
-                }
-            }
+            @if let Some(it) = &instance.waiting_for { (wait_notice(ctx, it, timer.as_deref())) }
             @if let Some(failure) = &instance.failure {
                 div.notice.bad { (value::failure(failure, &download("failure"), false)) }
             }
@@ -79,6 +76,20 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
     };
     Ok(Page { badge: badge(&instance), buttons, ..Page::live(id, body) })
+}
+
+fn wait_notice(ctx: &Context<'_>, it: &WaitingFor, timer: Option<&str>) -> Markup {
+    html! {
+        div.notice.(if it.code.is_some() { Tone::Warning } else { Tone::Active }) {
+            strong { (view::prose(&waiting(it))) " " (view::code(it.code.as_deref().unwrap_or_default())) }
+            @if let Some(due) = timer {
+                p { "The next timer is due at " (deadline(due, ctx.now)) ". The code may also be waiting for an event." }
+            }
+            @if it.kind == WaitingKind::Worker || it.code.is_some() {
+                p { a href=(ctx.url("workers", &[])) { "See the connected workers" } }
+            }
+        }
+    }
 }
 
 /// The status, unless the instance cannot make progress.

@@ -12,6 +12,7 @@ use crate::shell::CommandLine;
 use crate::view::format::{exact, plural};
 use crate::view::{self, Page, Tone, fact};
 
+pub(super) const UNDO: &str = "instance restore --purged-since";
 /// Each row costs a read of its instance.
 const ROWS_MAX: u16 = 20;
 
@@ -36,7 +37,12 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         } }
     };
     let body = html! {
-        @if lacks_backup { (view::notice(Tone::Warning, "This task hub has no backup", "Its purges cannot be undone.")) }
+        @if lacks_backup {
+            div.notice.warning {
+                strong { "This task hub has no backup" }
+                p { "Earlier purges cannot be undone, even if you enable one. " (actions::button(ctx, "backup enable", "")) }
+            }
+        }
         (view::search(ctx, "purges", "id", "Whole ID"))
         section.card {
             @if purges.is_empty() { (view::empty("No purges found", "")) }
@@ -50,7 +56,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     };
     let preview = [("since", "1h ago"), ("dry-run", "on")];
     let buttons = html! {
-        @if !lacks_backup { (actions::button_with(ctx, "instance restore --purged-since", "", &preview)) }
+        @if !lacks_backup { (actions::button_with(ctx, UNDO, "", &preview)) }
     };
     Ok(Page { buttons, ..Page::fixed("Purges", body) })
 }
@@ -64,7 +70,7 @@ async fn exists(ctx: &Context<'_>, id: &str) -> bool {
 }
 
 fn previewed() -> Markup {
-    view::notice(Tone::Neutral, "Nothing was changed", "To restore, go back and untick the preview.")
+    view::notice(Tone::Neutral, "This is a preview", "Nothing was changed.")
 }
 
 pub(super) fn one(ctx: &Context<'_>, it: &InstanceRestore) -> Markup {
@@ -80,6 +86,7 @@ pub(super) fn one(ctx: &Context<'_>, it: &InstanceRestore) -> Markup {
             @if let Some(status) = it.status { (fact("Status", &view::status(status))) }
             @if !it.children.is_empty() { (fact("Sub-orchestrations, not restored", &it.children.join(", "))) }
         } }
+        @if !it.restored { div.buttons { (actions::button(ctx, "instance restore", &it.id)) } }
     }
 }
 
@@ -95,6 +102,12 @@ pub(super) fn many(ctx: &Context<'_>, it: &PurgedRestore) -> Markup {
         it.present,
         it.failed
     );
+    // The resolved times, because `1h ago` would select other purges by now.
+    let previewed_set = [
+        ("since", it.since.as_str()),
+        ("purged-until", it.until.as_str()),
+        ("prefix", ctx.params.get("prefix")),
+    ];
     html! {
         @if is_preview { (previewed()) }
         (view::notice(tone, &format!("{} {outcome}", plural(it.restored, "instance")), &counts))
@@ -103,5 +116,6 @@ pub(super) fn many(ctx: &Context<'_>, it: &PurgedRestore) -> Markup {
             (view::notice(Tone::Bad, "Cannot be restored", &failure.problem))
             @if let Some(remedy) = &failure.remedy { (view::command(remedy)) }
         }
+        @if is_preview && it.restored > 0 { div.buttons { (actions::button_with(ctx, UNDO, "", &previewed_set)) } }
     }
 }

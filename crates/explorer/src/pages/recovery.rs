@@ -3,6 +3,7 @@
 use api::{DataLossRisk, PartitionDiagnosis, Recovery, RecoveryStage, RecoveryState};
 use maud::{Markup, html};
 
+use super::purges;
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -101,11 +102,15 @@ fn stage(stage: RecoveryStage) -> Markup {
     }
 }
 
-/// A button that does what a suggested thaw does.
+/// A button that does what a suggested thaw or undo of purges does.
 fn button_for(ctx: &Context<'_>, command: &str) -> Markup {
     let hub = command.strip_prefix("outlast hub thaw ").and_then(|rest| rest.split(' ').next());
     let single = if command.ends_with("--accept-single-copy") { "on" } else { "" };
+    let undo = command.strip_prefix("outlast instance restore --hub ");
     html! {
+        @if let Some((hub, since)) = undo.and_then(|rest| rest.split_once(" --purged-since ")) {
+            (actions::button_with(ctx, purges::UNDO, "", &[("hub", hub), ("since", since), ("dry-run", "on")]))
+        }
         @if let Some(hub) = hub.filter(|it| ctx.session.hubs.iter().any(|known| known == it)) {
             (actions::button_with(ctx, "hub thaw", &format!("Thaw {hub}"), &[("hub", hub), ("accept-single-copy", single)]))
         }
