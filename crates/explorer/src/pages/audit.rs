@@ -1,6 +1,6 @@
 //! The audit log.
 
-use api::{AuditEvent, AuditEventList, AuditQuery};
+use api::{AuditEvent, AuditEventList, AuditQuery, RoleName};
 use maud::html;
 
 use super::spreadsheet;
@@ -13,11 +13,33 @@ const PAGE_SIZE: u16 = 50;
 /// The API has no filter, so a search reads the log backwards in pages of this size.
 const SCAN_SIZE: u16 = 1_000;
 const SEARCH_MS_MAX: i64 = 3_000;
+/// Roles by the numbers that events store. Those are part of each event's hash, so they never change.
+const ROLES: [(&str, RoleName); 8] = [
+    ("1", RoleName::Viewer),
+    ("2", RoleName::Worker),
+    ("3", RoleName::Client),
+    ("4", RoleName::Operator),
+    ("5", RoleName::RecoveryAdmin),
+    ("6", RoleName::SecurityAdmin),
+    ("8", RoleName::Deployer),
+    ("9", RoleName::Monitor),
+];
+
+/// The event's details, with a new credential's roles by name.
+pub(super) fn detail(event: &AuditEvent) -> String {
+    let granted = event.detail.strip_prefix("roles ").filter(|_| event.verb == "create-credential");
+    let Some((roles, rest)) = granted.and_then(|it| it.split_once(' ')) else { return event.detail.clone() };
+    let names = roles
+        .split(',')
+        .map(|number| ROLES.iter().find(|it| it.0 == number).map_or(number, |it| it.1.as_str()));
+    format!("roles {} {rest}", Vec::from_iter(names).join(","))
+}
 
 /// Whether the event contains the page's filter, in any letter case.
 pub(super) fn matches(ctx: &Context<'_>, it: &AuditEvent) -> bool {
     let text = ctx.params.get("contains").trim().to_lowercase();
-    let fields = [&it.by, &it.verb, it.on_name.as_ref().unwrap_or(&it.on), &it.detail, &it.outcome];
+    let detail = detail(it);
+    let fields = [&it.by, &it.verb, it.on_name.as_ref().unwrap_or(&it.on), &detail, &it.outcome];
     fields.iter().any(|field| field.to_lowercase().contains(&text))
 }
 
@@ -61,7 +83,7 @@ pub(crate) async fn log(ctx: &Context<'_>) -> Result<Page> {
             tr {
                 td.nowrap data-label="#" { (it.number) } td.nowrap data-label="Time" { (exact(&it.at)) } td data-label="Actor" { (it.by) }
                 td.nowrap data-label="Operation" { code { (it.verb) } } td data-label="Target" { (it.on_name.as_ref().unwrap_or(&it.on)) }
-                td.muted { (clip(&it.detail, 1_000)) } td data-label="Outcome" { (view::badge(tone, &label(&it.outcome))) }
+                td.muted { (clip(&detail(it), 1_000)) } td data-label="Outcome" { (view::badge(tone, &label(&it.outcome))) }
             }
         }
     };

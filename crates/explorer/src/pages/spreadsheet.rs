@@ -110,13 +110,14 @@ async fn add_audit_events(
     let page = ctx.read(api::list_audit_events(&query)).await?;
     let next = page.events.last().filter(|it| it.number < page.last.number).map(|it| it.number.to_string());
     csv.extend(page.events.into_iter().filter(|it| audit::matches(ctx, it)).map(|it| {
+        let detail = audit::detail(&it);
         csv_line([
             it.number.to_string(),
             it.at,
             it.by,
             it.verb,
             it.on_name.unwrap_or(it.on),
-            it.detail,
+            detail,
             it.outcome,
         ])
     }));
