@@ -37,6 +37,12 @@ pub struct ErasureRequest {
     /// Entity IDs.
     #[serde(default)]
     pub entities: Vec<String>,
+    /// Also every entity whose ID starts with this, even if it has only scheduled operations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity_prefix: Option<String>,
+    /// The `set` of a dry run. The request is refused if it now selects other IDs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set: Option<String>,
     /// Former backup locations of the hub that no longer exist, and so cannot be checked.
     #[serde(default)]
     pub lost_stores: Vec<String>,
@@ -90,7 +96,7 @@ pub struct Erasure {
     pub set: Option<String>,
     /// The reachable nodes that are still cleaning their files.
     pub nodes_cleaning: Vec<String>,
-    /// The nodes that are down and still have the data.
+    /// The nodes that are down and still have the data. A linked cluster that has it is listed as `the standby`.
     pub nodes_down: Vec<String>,
     /// When retention will have deleted the last backup object with the data. Absent without a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]

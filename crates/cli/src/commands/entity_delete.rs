@@ -44,6 +44,10 @@ impl Delete {
                 Failed::usage("a plain deletion has no dry run").next("pass --explain to see its request")
             );
         }
+        if prefix.is_some() && expression.is_none() {
+            let request = api::ErasureRequest { entity_prefix: prefix, dry_run, ..Default::default() };
+            return erase.run(request, consent, global).await;
+        }
         let ids = if ids.is_empty() {
             let query = api::EntityQuery { prefix, expression, ..Default::default() };
             let request = |api::PageQuery { limit, cursor }| {

@@ -55,7 +55,7 @@ impl Erase {
         consent: Consent,
         global: &Global,
     ) -> Result<Exit, Failed> {
-        if request.instances.is_empty() && request.entities.is_empty() {
+        if request.instances.is_empty() && request.entities.is_empty() && request.entity_prefix.is_none() {
             let advice = "to erase what was purged already, name its id";
             return Err(
                 Failed::new(Exit::NotFound, &codes::INSTANCE_NOT_FOUND, "nothing matches").next(advice)
@@ -85,8 +85,10 @@ pub(super) async fn list(global: &Global) -> Result<Exit, Failed> {
 struct Erasing(ErasureRequest);
 
 impl Erasing {
-    async fn send(&self, dry_run: bool, global: &Global) -> Result<Document<Erasure>, Failed> {
-        Client::of(global).send(api::erase(&global.hub, &ErasureRequest { dry_run, ..self.0.clone() })).await
+    /// Without the `set` of a plan, it is a dry run.
+    async fn send(&self, set: Option<String>, global: &Global) -> Result<Document<Erasure>, Failed> {
+        let request = ErasureRequest { dry_run: set.is_none(), set, ..self.0.clone() };
+        Client::of(global).send(api::erase(&global.hub, &request)).await
     }
 }
 
@@ -95,7 +97,7 @@ impl Change for Erasing {
     type Started = Document<Erasure>;
 
     async fn plan(&self, global: &Global) -> Result<Self::Plan, Failed> {
-        let plan = self.send(true, global).await?;
+        let plan = self.send(None, global).await?;
         if plan.absent > 0 {
             let absent = plan.absent;
             global.hint(&format!(
@@ -122,8 +124,8 @@ impl Change for Erasing {
         )))
     }
 
-    async fn apply(&self, _: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
-        self.send(false, global).await
+    async fn apply(&self, plan: Self::Plan, global: &Global) -> Result<Self::Started, Failed> {
+        self.send(Some(plan.set.clone().unwrap_or_default()), global).await
     }
 
     async fn follow(&self, started: Self::Started, global: &Global) -> Result<Exit, Failed> {
@@ -146,7 +148,7 @@ impl Change for Erasing {
                 }
                 ErasureState::AwaitingNodes => {
                     let down = erasure.nodes_down.join(", ");
-                    global.hint(&format!("down, and erasing it before they are ready again: {down}"));
+                    global.hint(&format!("down, and erasing it when they return: {down}"));
                     return output::show(&erasure, FIELDS, global);
                 }
                 ErasureState::Done => return output::show(&erasure, FIELDS, global),

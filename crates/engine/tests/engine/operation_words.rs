@@ -288,7 +288,8 @@ fn erasure(line: &Line<'_>) -> Command {
         }),
         "removed" => ErasureStep::Removed(at),
         "backed-up" => {
-            ErasureStep::BackedUp(BackedUp { until: Some(at), nodes: numbers(&line.value("nodes")) })
+            let nodes = numbers(&line.value("nodes"));
+            ErasureStep::BackedUp(BackedUp { until: Some(at), nodes, url: STORE.to_owned() })
         }
         "cleaned" => ErasureStep::Cleaned(line.number("node")),
         "blocked" => ErasureStep::Blocked("the store is down".to_owned()),

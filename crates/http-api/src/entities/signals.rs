@@ -26,7 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 async fn scan(hub: &Hub, id: &EntityId, from: Bytes) -> Result<SignalsPage, Problem> {
-    let scan = SignalsScan { entity: id.as_str().to_owned(), from };
+    let scan = SignalsScan { entity: id.as_str().to_owned(), from, is_prefix: false };
     Ok(hub.query(id.as_instance().partition(hub.partitions()), query::Signals(scan)).await?)
 }
 

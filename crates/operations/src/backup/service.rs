@@ -103,6 +103,14 @@ impl BackupService {
             registers: registers.clone(),
             publisher: publisher.clone(),
         };
+        let verifier = Verifier {
+            node: node.clone(),
+            stores: stores.clone(),
+            publisher: publisher.clone(),
+            histories: histories.clone(),
+            points: points.clone(),
+            verifications: watch::Sender::default(),
+        };
         let host =
             JobHost { node: node.clone(), stores: stores.clone(), publisher: publisher.clone(), pause: None };
         Self {
@@ -114,17 +122,14 @@ impl BackupService {
                 mover: links.mover.clone(),
             },
             status: StatusReporter::new(&stores, registers.clone()),
-            verifier: Verifier {
+            differ: Differ { node: node.clone(), stores: stores.clone(), points: points.clone() },
+            retention: Retention {
                 node: node.clone(),
                 stores: stores.clone(),
-                publisher: publisher.clone(),
                 histories: histories.clone(),
-                points: points.clone(),
-                verifications: watch::Sender::default(),
+                verifier: verifier.clone(),
             },
-            differ: Differ { node: node.clone(), stores: stores.clone(), points: points.clone() },
-            retention: Retention { node: node.clone(), stores: stores.clone(), histories: histories.clone() },
-            eraser: Eraser::new(&stores, &flusher),
+            eraser: Eraser::new(&stores, &flusher, &links.reporter),
             replayer: Replayer {
                 node: node.clone(),
                 stores: stores.clone(),
@@ -159,6 +164,7 @@ impl BackupService {
             registers,
             flusher,
             histories,
+            verifier,
             host,
             links,
             frontiers,

@@ -102,7 +102,7 @@ fn reducing_a_backup_or_replacing_histories_waits_for_a_second_person() {
 }
 
 /// Calls the admin API, with a token if one is given. Returns the response's JSON, or null if it has none.
-fn call(server: &Server, token: Option<&str>, line: &str, body: Option<Value>) -> Value {
+pub(crate) fn call(server: &Server, token: Option<&str>, line: &str, body: Option<Value>) -> Value {
     let body = body.map(|it| it.to_string()).unwrap_or_default();
     let credential = token.map(|it| format!("Authorization: Bearer {it}\r\n")).unwrap_or_default();
     let head = format!("{line} HTTP/1.0\r\nHost: localhost\r\n{credential}Content-Type: application/json");

@@ -3,6 +3,9 @@
 //! The row keeps the hashed ids until the last node has cleaned its files, because a recovery may continue from that
 //! node's replicas. Then it becomes a receipt.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use crate::catalog::rows;
 use crate::catalog::{AdminOp, AuditText, Refusal, Reply, State};
 use crate::partition::erasure::ErasedIds;
@@ -11,6 +14,11 @@ use crate::time::{StoredTimestamp, Timestamp};
 
 /// Receipts that are kept, and erasures that may be unfinished.
 pub const ERASURES_MAX: usize = 100;
+
+/// Stands for the hub's standby among the nodes of an erasure. Node ids start at 1.
+pub const ERASURE_STANDBY: u64 = 0;
+/// How long after its date retention still looks for an erasure's objects in a location that the hub has left.
+const DATE_GRACE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The stages of an [`Erasure`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -59,12 +67,15 @@ pub struct Erasure {
     /// See [`BackedUp::until`].
     #[prost(message, optional, tag = "10")]
     pub backup_until: Option<StoredTimestamp>,
-    /// The nodes that have yet to clean their files.
+    /// The nodes that have yet to clean their files, and [`ERASURE_STANDBY`] until that has applied the removal.
     #[prost(uint64, repeated, tag = "11")]
     pub nodes: Vec<u64>,
     /// Why the last attempt at a step has failed, or empty.
     #[prost(string, tag = "12")]
     pub blocked: String,
+    /// See [`BackedUp::url`].
+    #[prost(string, tag = "13")]
+    pub backup_url: String,
 }
 
 impl Row for Erasure {}
@@ -73,6 +84,11 @@ impl Erasure {
     /// Whether a step remains.
     pub fn is_running(&self) -> bool {
         self.stage() != ErasureStage::Done
+    }
+
+    /// Whether retention may still have to delete objects in [`Self::backup_url`] for it.
+    pub fn needs_retention(&self, now: Timestamp) -> bool {
+        self.backup_until.is_some_and(|until| now < Timestamp::from(until).plus(DATE_GRACE))
     }
 }
 
@@ -116,6 +132,9 @@ pub struct BackedUp {
     /// The cluster's nodes. One that joins later gets none of the data.
     #[prost(uint64, repeated, tag = "2")]
     pub nodes: Vec<u64>,
+    /// The location of those objects. The hub may leave it before their date.
+    #[prost(string, tag = "3")]
+    pub url: String,
 }
 
 impl ChangeErasure {
@@ -156,8 +175,8 @@ impl State<'_> {
                 job.removed = Some(*at);
                 job.set_stage(ErasureStage::BackingUp);
             }
-            (ErasureStep::BackedUp(BackedUp { until, nodes }), ErasureStage::BackingUp) => {
-                (job.backup_until, job.nodes) = (*until, nodes.clone());
+            (ErasureStep::BackedUp(BackedUp { until, nodes, url }), ErasureStage::BackingUp) => {
+                (job.backup_until, job.nodes, job.backup_url) = (*until, nodes.clone(), url.clone());
                 job.set_stage(ErasureStage::Cleaning);
             }
             (ErasureStep::Cleaned(node), ErasureStage::Cleaning) => job.nodes.retain(|it| it != node),
@@ -179,8 +198,13 @@ impl State<'_> {
         if running.len() >= ERASURES_MAX {
             return Ok(Reply::Refused(Refusal::Invalid));
         }
-        for old in receipts.iter().rev().skip(ERASURES_MAX - 1) {
-            self.tx.remove(key(old.id))?;
+        // Retention finds a location by its newest receipt.
+        let mut locations = BTreeSet::new();
+        for (newer, old) in receipts.iter().rev().enumerate() {
+            let is_needed = locations.insert((&old.ids.hub, &old.backup_url)) && old.needs_retention(self.at);
+            if newer + 1 >= ERASURES_MAX && !is_needed {
+                self.tx.remove(key(old.id))?;
+            }
         }
         self.meta.cluster_settings.get_or_insert_default().erasures += 1;
         let (Erasure { ids, instances, entities, absent, by, .. }, began) = (job.clone(), self.at.into());

@@ -12,7 +12,9 @@ mod transfer;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-pub use erasure::{BackedUp, ChangeErasure, ERASURES_MAX, Erasure, ErasureStage, ErasureStep};
+pub use erasure::{
+    BackedUp, ChangeErasure, ERASURE_STANDBY, ERASURES_MAX, Erasure, ErasureStage, ErasureStep,
+};
 pub use fence::{PendingFence, PendingRecord};
 pub use job::{
     Activity, CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Takeover, Transferred,

@@ -21,6 +21,9 @@ pub struct SignalsScan {
     /// The previous page's `next`; empty for the first.
     #[prost(bytes = "bytes", tag = "2")]
     pub from: Bytes,
+    /// Selects every entity whose id starts with `entity`.
+    #[prost(bool, tag = "3")]
+    pub is_prefix: bool,
 }
 
 /// The entity's signals among a bounded number of rows.
@@ -49,6 +52,9 @@ pub struct ScheduledSignal {
     /// The operation's name.
     #[prost(string, tag = "3")]
     pub operation: String,
+    /// The entity's id.
+    #[prost(string, tag = "4")]
+    pub entity: String,
 }
 
 /// Reads one page.
@@ -63,10 +69,14 @@ pub fn scheduled(rows: &WorkingSet, scan: &SignalsScan) -> Result<SignalsPage, N
     let signals = page.into_iter().filter_map(|(key, row)| {
         let ScheduledRow { due, operation } = decode(&row);
         let Some(EventKind::EntityOperationSignaled(signal)) = operation.event.kind else { return None };
-        (operation.entity == scan.entity).then(|| ScheduledSignal {
+        let entity = operation.entity;
+        let is_selected =
+            if scan.is_prefix { entity.starts_with(&scan.entity) } else { entity == scan.entity };
+        is_selected.then(|| ScheduledSignal {
             key: key.into_bytes(),
             due,
             operation: signal.operation,
+            entity,
         })
     });
     Ok(SignalsPage { signals: signals.collect(), next, is_stopped })

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use archive::erasure::{Deadline, ErasureRecord};
+use archive::link::Heartbeat;
 use archive::mutants;
-use engine::catalog::backup::{BackedUp, Erasure, ErasureStage, ErasureStep};
+use engine::catalog::backup::{BackedUp, ERASURE_STANDBY, Erasure, ErasureStage, ErasureStep};
 use engine::catalog::{HubView, NodeState};
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
@@ -18,6 +19,9 @@ use node::jobs::{Job, JobError, Next};
 use super::{Eraser, record_of};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long a standby may take to report the removal before it counts as down: three of its heartbeats.
+const STANDBY_WAIT: Duration = Heartbeat::IDLE_EVERY.saturating_mul(3);
+const STANDBY_POLL: Duration = Duration::from_millis(500);
 
 pub(super) struct Coordinator(pub(super) Eraser);
 
@@ -26,6 +30,9 @@ impl Job for Coordinator {
         Box::pin(async move {
             let (eraser, mut outcome) = (&self.0, Ok(Next::Idle));
             for job in eraser.node.catalog().backups().await?.erasures {
+                if job.nodes.contains(&ERASURE_STANDBY) {
+                    outcome = outcome.and(Ok(Next::Poll(Heartbeat::IDLE_EVERY)));
+                }
                 if let Some(attempt) = Box::pin(eraser.advance(&job)).await.transpose() {
                     outcome = eraser.record(&job, attempt).await.and(outcome);
                 }
@@ -69,14 +76,25 @@ impl Eraser {
                 Some(ErasureStep::Removed(log_time(&hub).await?.into()))
             }
             ErasureStage::BackingUp => {
-                let until = match self.check_copies(&job.ids.hub).await?.filter(|it| it.backup.is_enabled()) {
-                    Some(view) => Some(Box::pin(self.renew_backup(&view, job)).await?.into()),
-                    None => None,
-                };
-                Some(ErasureStep::BackedUp(BackedUp { until, nodes: self.members().await? }))
+                let mut backed_up = BackedUp::default();
+                if let Some(view) = self.check_copies(&job.ids.hub).await?.filter(|it| it.backup.is_enabled())
+                {
+                    backed_up.until = Some(Box::pin(self.renew_backup(&view, job)).await?.into());
+                    backed_up.url = view.backup.url;
+                }
+                let deadline = self.node.platform().clock.monotonic() + STANDBY_WAIT;
+                loop {
+                    backed_up.nodes = Box::pin(self.members(&job.ids.hub)).await?;
+                    if !backed_up.nodes.contains(&ERASURE_STANDBY)
+                        || self.node.platform().clock.monotonic() >= deadline
+                    {
+                        break Some(ErasureStep::BackedUp(backed_up));
+                    }
+                    tokio::time::sleep(STANDBY_POLL).await;
+                }
             }
             ErasureStage::Cleaning => {
-                let members = self.members().await?;
+                let members = Box::pin(self.members(&job.ids.hub)).await?;
                 job.nodes.iter().find(|it| !members.contains(it)).map(|it| ErasureStep::Cleaned(*it))
             }
             ErasureStage::Done => None,
@@ -108,10 +126,17 @@ impl Eraser {
         Ok(())
     }
 
-    /// The catalog of a single server lists no nodes.
-    async fn members(&self) -> Result<Vec<u64>, JobError> {
-        let (nodes, me) = (self.node.layouts().read().await?.nodes, self.node.gateway().me());
-        let others = nodes.into_iter().filter(|it| it.state != NodeState::Removed && it.id != me);
-        Ok(others.map(|it| it.id.0).chain([me.0]).collect())
+    /// The cluster's nodes, and the hub's standby while a failover to it would bring the data back.
+    async fn members(&self, hub: &str) -> Result<Vec<u64>, JobError> {
+        // The catalog of a single server lists no nodes.
+        let (layout, me) = (self.node.layouts().read().await?, self.node.gateway().me());
+        let others = layout.nodes.iter().filter(|it| it.state != NodeState::Removed && it.id != me);
+        let mut members = Vec::from_iter(others.map(|it| it.id.0).chain([me.0]));
+        if let Some(view) = layout.hubs.iter().find(|it| it.name == hub && it.backup.link.is_some()) {
+            let partitions = self.node.hubs().current(hub).await?.1.maintenance_of_all().await?;
+            let erased = Vec::from_iter(partitions.iter().map(|it| it.state.erased));
+            members.extend(self.links.standby_lacks(view, &erased).await?.then_some(ERASURE_STANDBY));
+        }
+        Ok(members)
     }
 }

@@ -15,7 +15,9 @@ use std::time::Duration;
 use api::{ErasureRequest, ErasureState};
 use archive::erasure::ErasureRecord;
 use archive::show_time;
-use engine::catalog::backup::{ChangeErasure, ERASURES_MAX, Erasure, ErasureStage, ErasureStep};
+use engine::catalog::backup::{
+    ChangeErasure, ERASURE_STANDBY, ERASURES_MAX, Erasure, ErasureStage, ErasureStep,
+};
 use engine::catalog::{Command, HubView, Refusal};
 use engine::id::NodeId;
 use engine::partition::erasure::ERASURE_SINCE;
@@ -29,6 +31,7 @@ use runtime::tasks::Supervisor;
 
 use super::ObjectStores;
 use super::flush::Flusher;
+use super::link::LinkReporter;
 
 /// How far a record reaches until the removal has ended. If the cluster is lost meanwhile, it still covers that.
 const REMOVAL_MAX: Duration = Duration::from_secs(60 * 60);
@@ -39,6 +42,7 @@ pub struct Eraser {
     node: Arc<Node>,
     stores: Arc<ObjectStores>,
     flusher: Flusher,
+    links: LinkReporter,
     /// Set once this process has found no erasure that waits for it.
     is_up_to_date: Arc<AtomicBool>,
 }
@@ -54,9 +58,15 @@ fn refused(why: String) -> OperationError {
 }
 
 impl Eraser {
-    pub(super) fn new(stores: &Arc<ObjectStores>, flusher: &Flusher) -> Self {
+    pub(super) fn new(stores: &Arc<ObjectStores>, flusher: &Flusher, links: &LinkReporter) -> Self {
         let (node, is_up_to_date) = (Arc::clone(stores.node()), Arc::default());
-        Self { node, stores: Arc::clone(stores), flusher: flusher.clone(), is_up_to_date }
+        Self {
+            node,
+            stores: Arc::clone(stores),
+            flusher: flusher.clone(),
+            links: links.clone(),
+            is_up_to_date,
+        }
     }
 
     pub(super) fn spawn(&self, tasks: &Supervisor) {
@@ -89,13 +99,17 @@ impl Eraser {
                 (self.node.platform().entropy.next_u64(), self.node.time().time_of_day().into());
             let job =
                 Erasure { id, by: by.to_owned(), began, ..Box::pin(selection::select(&hub, named)).await? };
-            let described = self.describe(&job);
+            let (described, set) = (self.describe(&job), job.ids.fingerprint());
+            if request.set.as_ref().is_some_and(|it| *it != set) {
+                return Err(refused(
+                    "the selection has changed since its preview; review it again".to_owned(),
+                ));
+            }
             if request.dry_run {
-                let set = Some(job.ids.fingerprint());
                 return Ok(api::Erasure {
                     id: String::new(),
                     state: ErasureState::Planned,
-                    set,
+                    set: Some(set),
                     ..described
                 });
             }
@@ -146,6 +160,9 @@ impl Eraser {
     }
 
     fn name_of(&self, node: NodeId) -> String {
+        if node.0 == ERASURE_STANDBY {
+            return "the standby".to_owned();
+        }
         let layout = self.node.catalog().cached();
         layout.nodes.iter().find(|it| it.id == node).map_or_else(|| node.to_string(), |it| it.name.clone())
     }

@@ -3,14 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{ERASED_IDS_MAX, ErasureRequest};
+use bytes::Bytes;
 use engine::catalog::backup::Erasure;
+use engine::event::{EventKind, HistoryEvent};
 use engine::id::{EntityId, InstanceId};
+use engine::partition::entities::signals::SignalsScan;
 use engine::partition::erasure::ErasedIds;
-use engine::partition::view::{InstanceView, InstancesFilter};
+use engine::partition::view::{EntitiesFilter, EntitiesKind, InstanceView, InstancesFilter};
 use futures_util::future::try_join_all;
 use node::Hub;
-use node::lists::{self, Detail, Instances, Place};
+use node::lists::{self, Detail, Instances, Place, States};
+use partition::query;
 use procedures::OperationError;
+use prost::Message as _;
 use runtime::observe::codes;
 
 use super::refused;
@@ -23,12 +28,17 @@ const PAGE: usize = 1_000;
 pub(super) struct Named {
     instances: Vec<InstanceId>,
     entities: Vec<EntityId>,
+    entity_prefix: Option<String>,
 }
 
 pub(super) fn parse(request: &ErasureRequest) -> Result<Named, OperationError> {
     let invalid = |why: String| OperationError::Coded(&codes::BODY_INVALID, why);
     check_count(request.instances.len() + request.entities.len())?;
-    if request.instances.is_empty() && request.entities.is_empty() {
+    let entity_prefix = request.entity_prefix.clone();
+    if entity_prefix.as_deref() == Some("") {
+        return Err(invalid("entity_prefix is empty; use \"@\" to erase every entity".to_owned()));
+    }
+    if request.instances.is_empty() && request.entities.is_empty() && entity_prefix.is_none() {
         return Err(invalid("name at least one instance or entity".to_owned()));
     }
     let instance = |id: &String| match EntityId::is_meant(id) {
@@ -38,7 +48,11 @@ pub(super) fn parse(request: &ErasureRequest) -> Result<Named, OperationError> {
     let entity = |id: &String| EntityId::parse(id).map_err(|why| invalid(format!("entities: {why}")));
     let instances: BTreeSet<_> = request.instances.iter().map(instance).collect::<Result<_, _>>()?;
     let entities: BTreeSet<_> = request.entities.iter().map(entity).collect::<Result<_, _>>()?;
-    Ok(Named { instances: instances.into_iter().collect(), entities: entities.into_iter().collect() })
+    Ok(Named {
+        instances: instances.into_iter().collect(),
+        entities: entities.into_iter().collect(),
+        entity_prefix,
+    })
 }
 
 fn check_count(ids: usize) -> Result<(), OperationError> {
@@ -49,7 +63,10 @@ fn check_count(ids: usize) -> Result<(), OperationError> {
 
 /// Returns an erasure with only its ids and counts.
 pub(super) async fn select(hub: &Hub, named: Named) -> Result<Erasure, OperationError> {
-    let (mut unread, mut absent, mut entities) = (Vec::new(), BTreeSet::new(), 0);
+    let (mut unread, mut absent, mut entities) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    if let Some(prefix) = &named.entity_prefix {
+        entities = Box::pin(entities_with(hub, prefix)).await?;
+    }
     for some in named.instances.chunks(READS_MAX) {
         let reads: Vec<_> = some.iter().map(|id| hub.instance(id, false)).collect();
         for (id, view) in some.iter().zip(try_join_all(reads).await?) {
@@ -59,9 +76,10 @@ pub(super) async fn select(hub: &Hub, named: Named) -> Result<Erasure, Operation
     }
     for some in named.entities.chunks(READS_MAX) {
         let reads: Vec<_> = some.iter().map(|id| hub.entity(id, false)).collect();
-        entities += try_join_all(reads).await?.iter().flatten().count();
+        entities.extend(try_join_all(reads).await?.iter().flatten().map(|it| it.entity.as_str().to_owned()));
     }
     unread.extend(Box::pin(orphans(hub, &absent)).await?);
+    absent.extend(named.entities.iter().map(EntityId::as_str).filter(|id| !entities.contains(*id)));
     let mut found = BTreeMap::new();
     while !unread.is_empty() {
         let some = unread.split_off(unread.len().saturating_sub(READS_MAX));
@@ -69,20 +87,49 @@ pub(super) async fn select(hub: &Hub, named: Named) -> Result<Erasure, Operation
         let reads: Vec<_> = some.iter().map(|it| children(hub, it)).collect();
         unread.extend(try_join_all(reads).await?.into_iter().flatten());
         found.extend(some.into_iter().map(|it| (it.instance.to_string(), it)));
-        check_count(found.len() + absent.len() + named.entities.len())?;
+        check_count(found.len() + absent.len() + entities.len())?;
     }
     for view in found.values() {
         check_parent(hub, view, &found).await?;
     }
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    let ids = found.keys().map(String::as_str).chain(absent.iter().copied());
+    let ids = found.keys().chain(&entities).map(String::as_str).chain(absent.iter().copied());
     Ok(Erasure {
-        ids: ErasedIds::new(hub.name(), ids.chain(named.entities.iter().map(EntityId::as_str))),
+        ids: ErasedIds::new(hub.name(), ids),
         instances: count(found.len()),
-        entities: count(entities),
-        absent: count(absent.len() + named.entities.len() - entities),
+        entities: count(entities.len()),
+        absent: count(absent.len()),
         ..Erasure::default()
     })
+}
+
+/// The entities whose id has a prefix. One that has only scheduled signals has no row, so no list shows it.
+async fn entities_with(hub: &Hub, prefix: &str) -> Result<BTreeSet<String>, OperationError> {
+    let mut found = BTreeSet::new();
+    // The signals come first, because one that becomes due moves to its entity's row.
+    for partition in hub.partition_ids() {
+        let mut next = Some(Bytes::new());
+        while let Some(from) = next {
+            let scan = SignalsScan { entity: prefix.to_owned(), from, is_prefix: true };
+            let page = hub.query(partition, query::Signals(scan)).await?;
+            found.extend(page.signals.into_iter().map(|it| it.entity));
+            check_count(found.len())?;
+            next = page.next;
+        }
+    }
+    let filter = EntitiesFilter { prefix: prefix.to_owned(), kind: EntitiesKind::All, ..Default::default() };
+    let mut next = Some(Place::default());
+    while let Some(from) = next {
+        let page = lists::entities(hub, &filter, from, PAGE, States::Left).await?;
+        found.extend(page.items.iter().map(|(_, it)| it.entity.as_str().to_owned()));
+        check_count(found.len())?;
+        next = page.next;
+    }
+    if found.is_empty() {
+        let why = format!("no entity id starts with {prefix:?}; to erase one that was deleted, name its id");
+        return Err(OperationError::Coded(&codes::ENTITY_NOT_FOUND, why));
+    }
+    Ok(found)
 }
 
 /// The children of an instance, which must have ended.
@@ -132,7 +179,9 @@ async fn check_parent(
         return Ok(());
     };
     let Ok(id) = InstanceId::parse(&step.instance) else { return Ok(()) };
-    if hub.instance(&id, false).await?.is_some_and(|parent| parent.execution == step.execution) {
+    let Some(parent) = hub.instance(&id, false).await? else { return Ok(()) };
+    // A rewind begins another execution too, but keeps the history.
+    if parent.execution == step.execution || Box::pin(history_names(hub, &id, &child.instance)).await? {
         let (child, parent) = (child.instance.as_str(), id.as_str());
         let why = format!(
             "the history of {parent:?} holds the input and result of its child {child:?}; erase it too"
@@ -140,4 +189,18 @@ async fn check_parent(
         return Err(refused(why));
     }
     Ok(())
+}
+
+/// Whether an instance's current history has the step that began a child.
+async fn history_names(hub: &Hub, parent: &InstanceId, child: &InstanceId) -> Result<bool, OperationError> {
+    let mut next = Some(0);
+    while let Some(after) = next {
+        let Some(page) = hub.history(parent, after, PAGE).await? else { break };
+        let mut kinds = page.events.into_iter().filter_map(|it| HistoryEvent::decode(it.event).ok()?.kind);
+        if kinds.any(|it| matches!(it, EventKind::SubOrchestrationInstanceCreated(it) if it.instance_id == child.as_str())) {
+            return Ok(true);
+        }
+        next = page.next;
+    }
+    Ok(false)
 }

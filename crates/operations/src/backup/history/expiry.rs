@@ -1,6 +1,6 @@
 //! Deletes the archives that a hub no longer writes: on request, and as part of retention on the catalog leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::{HistoryReader, HubHistory, LocalCatalog};
+use crate::backup::verify::Verifier;
 use crate::backup::{ObjectStores, Selector, is_in_use};
 
 /// Objects between two progress reports.
@@ -83,6 +84,7 @@ pub struct Retention {
     pub(in crate::backup) node: Arc<Node>,
     pub(in crate::backup) stores: Arc<ObjectStores>,
     pub(in crate::backup) histories: HistoryReader,
+    pub(in crate::backup) verifier: Verifier,
 }
 
 impl Retention {
@@ -233,21 +235,50 @@ impl Retention {
         let selector = Selector { hub: view.name.clone(), ..Selector::default() };
         let mut found = self.histories.history(&selector).await?;
         found.histories.all.retain(|it| it.head().archive == own.id && it.claim.is_none());
+        Box::pin(self.expire_unwritten(&view.name, found, Some(&own.id))).await
+    }
+
+    /// Keeps the dates of erasures in a location that the hub has left, unless another cluster has taken it over.
+    async fn expire_left(&self, hub: &str, url: &str, cluster: &str) -> Result<(), OperationError> {
+        let selector = Selector { hub: hub.to_owned(), from: Some(url.to_owned()), ..Selector::default() };
+        let mut found =
+            self.histories.all_histories(&selector, &LocalCatalog::read(&self.node).await?).await?;
+        found.histories.all.retain(|it| it.head().cluster == cluster && it.claim.is_none());
+        Box::pin(self.expire_unwritten(hub, found, None)).await
+    }
+
+    /// Deletes the superseded archives that are due. From the others, it deletes what an erasure's date has ended.
+    async fn expire_unwritten(
+        &self,
+        hub: &str,
+        mut found: HubHistory,
+        written: Option<&str>,
+    ) -> Result<(), OperationError> {
         for ArchiveExpiry { archive, kept, .. } in self.plan_expiry(&found, &[]).await? {
             if kept.is_none() && found.histories.all.iter().any(|it| it.expires_automatically(&archive)) {
                 self.delete_archive(&mut found, &archive, &Meter::default()).await?;
-                tracing::info!(hub = view.name, archive, "a superseded archive has expired");
+                tracing::info!(hub, archive, "a superseded archive has expired");
             }
         }
-        Box::pin(self.prune_erased(view, &found)).await
-    }
-
-    /// Keeps the date of an erasure in an archive that was superseded afterwards, and has later restore points.
-    async fn prune_erased(&self, view: &HubView, found: &HubHistory) -> Result<(), OperationError> {
-        let (bucket, now) = (self.stores.bucket(&found.url)?, self.expiry_now(view.backup.keep_days));
-        let Some(horizon) = Erasures::load(&bucket, &view.name).await?.horizon(now) else { return Ok(()) };
-        for (id, (archive, _)) in &found.histories.archives {
-            if found.histories.all.iter().any(|it| it.expires_automatically(id) && !it.is_expired(id)) {
+        let erasures = Erasures::load(&self.stores.bucket(&found.url)?, hub).await?;
+        for (id, (archive, descriptor)) in &found.histories.archives {
+            let now = self.expiry_now(descriptor.keep_days);
+            if written != Some(id)
+                && found.histories.of_archive(id).is_some_and(|it| !it.is_expired(id))
+                && let Some(horizon) = erasures.horizon(now).filter(|it| *it > descriptor.started.into())
+            {
+                // Pruning keeps the last verified restore point, and the verifier records only a written archive's.
+                if archive
+                    .verification()
+                    .await?
+                    .and_then(|it| it.verified)
+                    .is_none_or(|it| horizon > it.into())
+                {
+                    let (hub, from) = (hub.to_owned(), Some(found.url.clone()));
+                    let selector = Selector { hub, from, archive: Some(id.clone()), at: None };
+                    let verified = self.verifier.verify(&selector, Arc::default()).await?.point.cut.at;
+                    archive.record_verification(self.node.time().time_of_day(), Ok(verified)).await?;
+                }
                 archive::retention::prune(archive, now.since(horizon), now).await?;
             }
         }
@@ -272,12 +303,20 @@ impl Job for Retention {
         Box::pin(async move {
             let mut periods = BTreeMap::<String, u32>::new();
             self.node.time().until_known().await;
-            for view in self.node.catalog().hubs().await? {
+            let LocalCatalog { hubs, backups, now, .. } = LocalCatalog::read(&self.node).await?;
+            let erasures = backups.erasures.iter().filter(|it| it.needs_retention(now));
+            let mut left =
+                BTreeSet::from_iter(erasures.map(|it| (it.ids.hub.clone(), it.backup_url.clone())));
+            for view in hubs {
                 if view.deleted.is_none() && view.backup.is_enabled() {
+                    left.remove(&(view.name.clone(), view.backup.url.clone()));
                     log_failure(&view.backup.url, Box::pin(self.expire_superseded(&view)).await);
                     let days = periods.entry(view.backup.url).or_default();
                     *days = view.backup.keep_days.max(*days);
                 }
+            }
+            for (hub, url) in left {
+                log_failure(&url, Box::pin(self.expire_left(&hub, &url, &backups.cluster)).await);
             }
             for (url, days) in periods {
                 log_failure(&url, Box::pin(self.expire_catalogs(&url, days)).await);

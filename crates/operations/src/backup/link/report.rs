@@ -8,6 +8,7 @@ use api::{
 };
 use archive::link::{Heartbeat, LostRequest, StandbyCut, State, Transfer, UNVERIFIED_DISK};
 use archive::show_time;
+use engine::catalog::HubView;
 use engine::catalog::backup::Transferred;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
@@ -212,6 +213,19 @@ impl LinkReporter {
     /// A link's state, and what a failover would lose now.
     pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move { Ok(Box::pin(self.describe_link(&self.links.link(hub).await?)).await) })
+    }
+
+    /// Whether a linked hub has a standby that has not reported these log indexes, one for each partition.
+    pub(in crate::backup) async fn standby_lacks(
+        &self,
+        view: &HubView,
+        indexes: &[u64],
+    ) -> Result<bool, OperationError> {
+        let link = self.links.link(&view.name).await?;
+        let standby = self.standby_view(&link, STORE_WAIT).await;
+        let has_them = link.record.archive == view.backup.archive
+            && indexes.iter().enumerate().all(|(at, index)| standby.indexes.get(at) >= Some(index));
+        Ok(!has_them && (standby.seen.is_some() || !link.record.lacks_standby()))
     }
 
     /// On the standby by asking its nodes, and on the owner by the standby's heartbeat.

@@ -5,6 +5,7 @@ use engine::payload::packed;
 use super::linked::SharedStore;
 use super::*;
 use crate::cluster::Cluster;
+use crate::guards::call;
 use crate::until::until_it_is;
 
 const MARKER: &str = "ann.marker.example";
@@ -158,14 +159,20 @@ fn left_on_the_node(bug: &'static str) -> (Vec<PathBuf>, Vec<String>) {
     (holders(&[&scratch.join("data")]), restore_copy(&server, &waiting))
 }
 
+/// A single node whose retention runs every 2 s, and the receipt of an erasure whose data is in its backup.
+fn erased_in_a_backup(more: &[(&'static str, &'static str)]) -> (BackedUp, Value) {
+    let settings = [SHORT_DAYS, &[("OUTLAST_BACKUP__VERIFY_INTERVAL", "2s")]].concat().leak();
+    let node = BackedUp::start(1, with(settings, more));
+    orders(&node.server, &format!("instance start unhandled --id a --input {}", compressible()));
+    orders(&node.server, "instance terminate a --yes");
+    run(&node.server, "backup create orders --snapshot");
+    let receipt = orders(&node.server, "instance purge a --erase --yes");
+    (node, receipt)
+}
+
 /// The objects with the marker once the receipt's date has passed, although the retention was lengthened meanwhile.
 fn left_in_the_store(more: &[(&'static str, &'static str)]) -> Vec<PathBuf> {
-    let settings = [SHORT_DAYS, &[("OUTLAST_BACKUP__VERIFY_INTERVAL", "2s")]].concat().leak();
-    let BackedUp { server, store, scratch: _scratch, .. } = BackedUp::start(1, with(settings, more));
-    orders(&server, &format!("instance start unhandled --id a --input {}", compressible()));
-    orders(&server, "instance terminate a --yes");
-    run(&server, "backup create orders --snapshot");
-    let receipt = orders(&server, "instance purge a --erase --yes");
+    let (BackedUp { server, store, scratch: _scratch, .. }, receipt) = erased_in_a_backup(more);
     keep_days(&server, &store, 3_650);
     let time = |text: &Value| text.as_str().and_then(|it| it.parse::<jiff::Timestamp>().ok());
     let verified = |status: &Value| time(&status["hubs"][0]["verification"]["at"]);
@@ -181,6 +188,61 @@ fn left_in_the_store(more: &[(&'static str, &'static str)]) -> Vec<PathBuf> {
 #[test]
 fn retention_keeps_the_date_of_the_receipt() {
     assert_eq!(left_in_the_store(&[]), Vec::<PathBuf>::new());
+}
+
+/// Runs commands that end the uploads to a store. Its archive must lose the marker, and keep its last restore point.
+fn assert_date_is_kept_after(leave: impl FnOnce(&Server, &Scratch)) {
+    let (BackedUp { server, store, scratch, .. }, _) = erased_in_a_backup(&[]);
+    leave(&server, &scratch);
+    until_it_is(|| holders(&[&store]), Vec::is_empty);
+    run(&server, &format!("hub restore orders --from {} --as copy --yes", file_url(&store)));
+    assert_eq!(instances(&server, "copy"), ["first"]);
+}
+
+#[test]
+fn retention_keeps_the_date_in_a_store_that_the_backup_has_left() {
+    assert_date_is_kept_after(|server, scratch| keep_days(server, &scratch.join("moved"), 30));
+}
+
+#[test]
+fn retention_keeps_the_date_after_the_hub_is_removed() {
+    assert_date_is_kept_after(|server, _| {
+        run(server, "hub delete orders --yes");
+        run(server, "hub remove orders --confirm orders");
+    });
+}
+
+#[test]
+fn a_prefix_erases_scheduled_signals_and_a_rewound_parent_keeps_its_child() {
+    let BackedUp { server, scratch, .. } = BackedUp::start(2, FREQUENT);
+    let _worker = Program::start(python("erasure.py").arg(server.grpc()));
+    orders(&server, &format!("entity call @cart@ann-1 put --data {}", compressible()));
+    let set = orders(&server, "entity delete --prefix @cart@ann --erase --dry-run")["set"].take();
+    for id in ["@cart@ann-2", "@cart@bob"] {
+        let data = if id.contains("ann") { compressible() } else { "7".to_owned() };
+        orders(&server, &format!("entity signal {id} put --data {data} --at 2100-01-01T00:00Z"));
+    }
+    let previewed = json!({ "entity_prefix": "@cart@ann", "set": set });
+    let problem = call(&server, None, "POST /api/v1/hubs/orders/erasures", Some(previewed));
+    assert!(problem.to_string().contains("changed since its preview"), "{problem}");
+    let receipt = orders(&server, "entity delete --prefix @cart@ann --erase --yes");
+    assert_eq!((&receipt["entities"], &receipt["absent"]), (&json!(2), &json!(0)));
+    assert_clean(&[&scratch.join("data")]);
+    assert!(orders(&server, "entity signals @cart@bob").to_string().contains("2100-01-01"));
+    refused(
+        &server,
+        "--hub orders entity delete --prefix @cart@ann --erase --yes",
+        "no entity id starts with",
+    );
+
+    let has_failed =
+        || server.poll_json(&words("--hub orders instance show b"), |it| it["status"] == "failed");
+    orders(&server, "instance start declined_order --id b --input 7");
+    has_failed();
+    orders(&server, "instance rewind b --yes");
+    has_failed();
+    let output = refused(&server, "--hub orders instance purge b-invoice --erase --yes", "OL-6023");
+    assert!(output.contains("erase it too"), "{output}");
 }
 
 #[test]
@@ -232,16 +294,28 @@ fn a_family_that_was_purged_before_its_erasure_returns_by_no_undo_restore_or_rep
 }
 
 #[test]
-fn a_standby_erases_its_files_when_it_follows_the_log() {
+fn a_standby_erases_its_files_and_is_named_while_it_is_down() {
     let store = SharedStore::new();
-    let [east, west] = ["east", "west"].map(|name| Server::start_with(&store.0.join(name), FREQUENT));
+    let [east, mut west] = ["east", "west"].map(|name| Server::start_with(&store.0.join(name), FREQUENT));
     store.link(&east, &west);
     plant(&east);
     until_it_is(
         || holders(&[&store.0.join("west")]),
         |it| it.iter().any(|it| it.extension().is_some_and(|it| it == "redb")),
     );
-    erase(&east);
+    assert_eq!(orders(&east, &format!("instance purge order-{MARKER} --erase --yes"))["state"], "done");
+    west.stop();
+    let receipt = orders(&east, &format!("entity delete @cart@{MARKER} --erase --yes"));
+    assert_eq!(
+        (&receipt["state"], &receipt["nodes_down"]),
+        (&json!("awaiting_nodes"), &json!(["the standby"]))
+    );
+
+    west.restart();
+    until_it_is(
+        || field(&orders(&east, "instance erasures")["erasures"], "state"),
+        |it| *it == ["done", "done"],
+    );
     until_it_is(|| holders(&[&store.0.join("west")]), Vec::is_empty);
     run(&west, "link switchover orders --abort-after 2m");
     assert_eq!(field(&orders(&west, "entity list")["entities"], "id"), ["@cart@bob"]);

@@ -29,10 +29,26 @@ def order(ctx, value):
     return (yield ctx.wait_for_external_event("paid"))[:40]
 
 
+def invoice(_ctx, value):
+    return value
+
+
+def decline(_ctx, _value):
+    raise ValueError("declined")
+
+
+def declined_order(ctx, value):
+    yield ctx.call_sub_orchestrator(invoice, input=value, instance_id=f"{ctx.instance_id}-invoice")
+    yield ctx.call_activity(decline)
+
+
 with worker.TaskHubGrpcWorker(host_address=sys.argv[1], metadata=[("taskhub", "orders")]) as it:
     it.add_activity(echo)
     it.add_entity(cart)
     it.add_orchestrator(ship)
     it.add_orchestrator(order)
+    it.add_activity(decline)
+    it.add_orchestrator(invoice)
+    it.add_orchestrator(declined_order)
     it.start()
     sys.stdin.read()
