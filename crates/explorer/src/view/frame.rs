@@ -191,7 +191,7 @@ pub(crate) fn signed_in(
     can_reload: bool,
     theme: Option<&str>,
 ) -> Markup {
-    let section = MENU.iter().find(|item| item.pages.contains(&name));
+    let section = menu_items(ctx).find(|item| item.pages.contains(&name));
     let interval_ms = match page.refresh {
         Refresh::Never => None,
         Refresh::Live => Some(3_000),
