@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use crate::actions;
 use crate::client::{Result, not_found};
 use crate::context::Context;
+use crate::params::Params;
 use crate::view::format::{deadline, or, plural};
 use crate::view::{self, Page, Tone, fact};
 
@@ -45,9 +46,22 @@ fn facts(ctx: &Context<'_>, it: &Approval) -> Markup {
             (fact("Requester", &it.by))
             (fact("Operation", &html! { code { (it.verb) } }))
             (fact("Target", &or(&it.on, "None")))
-            (fact("Arguments", &or(&it.detail, "None")))
+            (fact("Arguments", &arguments(it)))
             (fact("Expires", &deadline(&it.expires_at, ctx.now)))
         }
+    }
+}
+
+/// Spells out the filter of a bulk action, which the request holds as a query string.
+fn arguments(request: &Approval) -> Markup {
+    let is_bulk = matches!(request.verb.as_str(), "purge" | "restart");
+    let parts = request.detail.strip_prefix("begun").and_then(|rest| rest.split_once(": "));
+    let parts = parts.filter(|(_, query)| is_bulk && query.contains('=') && !query.contains(' '));
+    let Some((scope, query)) = parts else { return html! { (or(&request.detail, "None")) } };
+    let filter = Params::parse(query.as_bytes());
+    html! {
+        "Instances that match" (scope) ":"
+        @for (name, value) in filter.pairs() { br; code { (name) " = " (value) } }
     }
 }
 

@@ -158,8 +158,8 @@ pub(crate) fn problem(problem: &ProblemBody) -> Markup {
             div.notice.active role="status" {
                 strong { "Approval requested " (code(&problem.code)) }
                 p {
-                    "Nothing has changed yet. Once another recovery-admin has approved it under "
-                    a href="./approvals" { "Approvals" } ", submit the same form again. You have 15 minutes."
+                    "Nothing has changed yet. Keep this page open. Once another recovery-admin has approved it "
+                    "under Approvals, submit the same form again. You have 15 minutes."
                 }
             }
         };
