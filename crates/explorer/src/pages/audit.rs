@@ -82,8 +82,8 @@ pub(crate) async fn log(ctx: &Context<'_>) -> Result<Page> {
             };
             tr {
                 td.nowrap data-label="#" { (it.number) } td.nowrap data-label="Time" { (exact(&it.at)) } td data-label="Actor" { (it.by) }
-                td.nowrap data-label="Operation" { code { (it.verb) } } td data-label="Target" { (it.on_name.as_ref().unwrap_or(&it.on)) }
-                td.muted { (clip(&detail(it), 1_000)) } td data-label="Outcome" { (view::badge(tone, &label(&it.outcome))) }
+                td.nowrap data-label="Operation" { code { (it.verb) } } td.wraps data-label="Target" { (it.on_name.as_ref().unwrap_or(&it.on)) }
+                td.muted.wraps { (clip(&detail(it), 1_000)) } td data-label="Outcome" { (view::badge(tone, &label(&it.outcome))) }
             }
         }
     };
