@@ -60,7 +60,7 @@ pub(super) const ACTIONS: &[Action] = &[
                 .into())
         },
         result: "instance",
-        done: "Event raised",
+        done: "Event raised. It appears in the history after the next turn",
     },
     Action {
         verb: "instance suspend",
@@ -212,7 +212,7 @@ pub(super) const ACTIONS: &[Action] = &[
         need: need::<api::SignalEntity>(),
         call: signal,
         result: "entity",
-        done: "Signal sent",
+        done: "Signal sent. If its operation fails, the error is not recorded here",
     },
     Action {
         verb: "entity stop",
