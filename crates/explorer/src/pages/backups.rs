@@ -33,7 +33,6 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     );
     let hub = of_hub(status.as_ref().ok(), &ctx.hub);
     let is_disabled = hub.is_some_and(|hub| hub.url.is_none());
-    let may_thaw = hub.is_some_and(|hub| !hub.freezes.is_empty()) && is_thaw_possible(ctx).await;
     let body = html! {
         @if let Err(problem) = &status { (view::problem(problem)) }
         @if let Some(hub) = hub { (view::frozen(ctx, &hub.freezes)) (summary(ctx, hub)) }
@@ -51,7 +50,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         }
     };
     let buttons = html! {
-        @if may_thaw { (actions::button(ctx, "hub thaw", "")) }
+        @if hub.is_some_and(|hub| can_thaw(&hub.freezes)) { (actions::button(ctx, "hub thaw", "")) }
         (actions::button(ctx, if is_disabled { "backup enable" } else { "backup create" }, ""))
         @if archives.is_ok() {
             (actions::button(ctx, "backup verify", "")) (actions::button(ctx, "hub restore", ""))
@@ -60,10 +59,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     Page { buttons, ..Page::live("Backups", body) }
 }
 
-/// A hub cannot be thawed while a recovery, restore, import or switchover holds it.
-async fn is_thaw_possible(ctx: &Context<'_>) -> bool {
-    let query = api::ThawQuery { dry_run: true, ..Default::default() };
-    actions::is_allowed(ctx, "hub thaw") && ctx.api.call(api::thaw_hub(&ctx.hub, &query)).await.is_ok()
+/// Other freezes, such as that of a recovery, have their own next step. A dry run would tell, but each refusal
+/// adds an audit event.
+fn can_thaw(freezes: &[String]) -> bool {
+    !freezes.is_empty() && freezes.iter().all(|it| matches!(it.as_str(), "manual" | "restored" | "imported"))
 }
 
 fn summary(ctx: &Context<'_>, hub: &HubBackupStatus) -> Markup {
