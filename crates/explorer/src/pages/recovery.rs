@@ -1,9 +1,9 @@
 //! Quorum loss: the next commands and the evidence behind them. It needs no quorum.
 
-use api::{DataLossRisk, PartitionDiagnosis, Recovery, RecoveryStage, RecoveryState};
+use api::{BackupStatus, DataLossRisk, PartitionDiagnosis, Recovery, RecoveryStage, RecoveryState};
 use maud::{Markup, html};
 
-use super::purges;
+use super::{backups, purges};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -37,6 +37,8 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     // The newest first, and those of deleted hubs last.
     let mut listed = Vec::from_iter(receipts.iter().flat_map(|it| it.recoveries.iter().rev()));
     listed.sort_by_key(|it| !ctx.session.hubs.contains(&it.hub));
+    let awaits_decision = listed.iter().any(|it| it.stage == RecoveryStage::AwaitingDecision);
+    let backup = if awaits_decision { ctx.api.call(api::backup_status()).await.ok() } else { None };
     let down = status.nodes_down.join(", ");
     let body = html! {
         (view::notice(tone, summary, &if down.is_empty() { down } else { format!("Nodes down: {down}") }))
@@ -61,7 +63,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             p { (status.partitions.len() - PARTITIONS_MAX) " more partitions have no leader." }
         }
         @if let Some(list) = &receipts {
-            @for recovery in listed { (receipt(ctx, recovery)) }
+            @for recovery in listed { (receipt(ctx, recovery, backup.as_ref())) }
             @if list.recoveries.is_empty() && status.partitions.is_empty() {
                 section.card {
                     (view::empty(
@@ -117,7 +119,8 @@ fn button_for(ctx: &Context<'_>, command: &str) -> Markup {
     }
 }
 
-fn receipt(ctx: &Context<'_>, recovery: &Recovery) -> Markup {
+fn receipt(ctx: &Context<'_>, recovery: &Recovery, backup: Option<&BackupStatus>) -> Markup {
+    let lacks_backup = backups::of_hub(backup, &recovery.hub).is_some_and(|it| it.url.is_none());
     let rows = html! {
         @for it in &recovery.partitions {
             tr {
@@ -156,7 +159,9 @@ fn receipt(ctx: &Context<'_>, recovery: &Recovery) -> Markup {
                 div.toolbar {
                     @let id = recovery.id.to_string();
                     (actions::button_with(ctx, "recovery decide", "", &[("hub", &recovery.hub), ("id", &id)]))
-                    (actions::button_with(ctx, "hub restore", "Restore from backup", &[("hub", &recovery.hub), ("replace", "on")]))
+                    @if !lacks_backup {
+                        (actions::button_with(ctx, "hub restore", "Restore from backup", &[("hub", &recovery.hub), ("replace", "on")]))
+                    }
                 }
             }
         }
