@@ -166,6 +166,8 @@ async function restoreABackup() {
   await see("This task hub is frozen");
   await follow("order-1");
   await see("box 7");
+  await page.goto("backups?hub=copy");
+  await see("Thaw", ".heading");
 }
 
 async function undoAPurge() {
@@ -177,17 +179,6 @@ async function undoAPurge() {
   await see("batch-2 is restored");
   await page.goto("purges?id=batch-2");
   await see("Exists again", "tbody");
-}
-
-async function tablesFitAPhone() {
-  const desktop = page.viewportSize();
-  await page.setViewportSize({ width: 375, height: 700 });
-  for (const [path, text] of Object.entries({ schedules: /\d{4}-\d\d-\d\d/, audit: "admin", purges: "batch-2" })) {
-    await page.goto(path);
-    await see(text, "tbody");
-    assert.ok(await page.locator(".scroll").evaluate((it) => it.scrollWidth <= it.clientWidth), path);
-  }
-  await page.setViewportSize(desktop);
 }
 
 async function everyPageIsAccessible() {
@@ -275,6 +266,7 @@ async function filterTheAuditLog() {
   await page.goto("audit?contains=REQUESTER");
   await see("requester", "tbody");
   assert.equal(await page.locator("tbody tr", { hasNotText: "requester" }).count(), 0);
+  await see("roles recovery-admin hubs *", "tbody");
   assert.match(await (await page.request.get("csv?list=audit&contains=REQUESTER")).text(), /"requester"/);
 }
 
@@ -323,7 +315,6 @@ await run(
   aBulkActionContinuesInBatches,
   restoreABackup,
   undoAPurge,
-  tablesFitAPhone,
   everyPageIsAccessible,
   drainANode,
   keysZoomAndALostConnection,

@@ -64,6 +64,7 @@ fn operators_use_the_explorer_before_and_after_the_loss_of_quorum() {
         "tenant": token("tenant --role viewer --for-hub default"),
     });
     browse("operate.mjs", &setup);
+    browse("everywhere.mjs", &setup);
 
     for node in [1, 2] {
         cluster.kill(node);
