@@ -3,28 +3,35 @@
 use bytes::Bytes;
 use engine::id::Epoch;
 use engine::partition::search::{self, Matches, Progress, Store};
-use engine::rows::{Found, Key, Range};
+use engine::rows::{Found, Key, Overlay, Range};
+use storage::tables::{RowReader, Tables};
 
 use crate::core::{Halt, Partition};
 use crate::loading;
 use crate::messages::Query;
 
-struct Uncached<'a>(&'a mut Partition);
+/// Lives for one step, during which the overlay keeps every row that a checkpoint stores.
+struct Uncached<'a> {
+    overlay: &'a mut Overlay,
+    tables: &'a Tables,
+    reader: RowReader<'a>,
+    rows_read: &'a mut u64,
+}
 
 impl Store for Uncached<'_> {
     type Error = Halt;
 
     fn scan(&mut self, range: &Range) -> Result<Vec<(Key, Bytes)>, Halt> {
-        loading::scan(range, &mut self.0.overlay, &self.0.tables, &mut self.0.rows_read)
+        loading::scan(range, self.overlay, self.tables, self.rows_read)
     }
 
     fn get(&mut self, key: &Key) -> Result<Option<Bytes>, Halt> {
-        match self.0.overlay.get(key) {
+        match self.overlay.get(key) {
             Found::Value(value) => Ok(Some(value)),
             Found::Deleted => Ok(None),
             Found::Unknown => {
-                self.0.rows_read += 1;
-                Ok(self.0.tables.get(key.as_bytes())?)
+                *self.rows_read += 1;
+                Ok(self.reader.get(key.as_bytes())?)
             }
         }
     }
@@ -76,7 +83,9 @@ impl Partition {
             *so_far = SearchProgress { progress: Progress::default(), epoch: self.leads() };
         }
         let statistics = self.see(search::statistics)?;
-        search::step(&mut Uncached(self), &statistics, query, &mut so_far.progress)?;
+        let (overlay, tables, rows_read) = (&mut self.overlay, &*self.tables, &mut self.rows_read);
+        let mut store = Uncached { overlay, tables, reader: RowReader::new(tables), rows_read };
+        search::step(&mut store, &statistics, query, &mut so_far.progress)?;
         Ok(so_far.progress.is_done())
     }
 }

@@ -20,7 +20,7 @@ use super::backend::Backend;
 use super::pieces::{self, RowEncoder};
 use super::row::{self, Stored, TableMeta};
 use super::writer::RowWriter;
-use super::{Applied, Batch, Durability, Options};
+use super::{Applied, Batch, Durability, Options, RowReader};
 use crate::directory;
 use crate::error::Error;
 use crate::mutants;
@@ -99,23 +99,15 @@ impl Tables {
         self.options.splits_rows.load(Ordering::Relaxed)
     }
 
-    /// Returns a key's value after verifying its checksum.
-    ///
-    /// On a miss both neighbours are verified: one may be this row with a corrupt key, or may have
-    /// misdirected the search.
+    /// One [`RowReader::get`].
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.read(|transaction| value_of(transaction, &transaction.open_table(ROWS)?, key))
+        RowReader::new(self).get(key)
     }
 
     /// [`Tables::get`] of each key, in their order. All are read in one transaction.
     pub fn get_all(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, Error> {
-        if keys.is_empty() {
-            return Ok(Vec::new());
-        }
-        self.read(|transaction| {
-            let rows = transaction.open_table(ROWS)?;
-            keys.iter().map(|key| value_of(transaction, &rows, key)).collect()
-        })
+        let mut reader = RowReader::new(self);
+        keys.iter().map(|key| reader.get(key)).collect()
     }
 
     /// Up to `limit` rows from `from` up to but excluding `to`, in key order. The rows beside them are verified too.
@@ -216,7 +208,7 @@ impl Tables {
     }
 
     /// Whether a store has invalidated the database in `read`. Waits for a store that is about to.
-    fn was_invalidated(&self, read: &Arc<Database>) -> bool {
+    pub(super) fn was_invalidated(&self, read: &Arc<Database>) -> bool {
         drop(self.storing.lock().unwrap_or_else(PoisonError::into_inner));
         let open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
         open.as_ref().is_none_or(|open| !Arc::ptr_eq(open, read))

@@ -6,6 +6,7 @@
 mod backend;
 mod file;
 mod pieces;
+mod reader;
 mod rewrite;
 mod row;
 mod shrink;
@@ -19,6 +20,7 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 
 pub use file::Tables;
+pub use reader::RowReader;
 pub use rewrite::Rewritten;
 
 /// Settings of one table file.
