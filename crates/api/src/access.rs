@@ -41,9 +41,11 @@ operations! {
     }
 
     /// Lists open two-person approval requests.
+    ///
+    /// A recovery-admin sees all of them, and any other caller their own.
     ListApprovals = GET "/api/v1/approvals" {
         fn list_approvals() -> ApprovalList;
-        need: Need::Node(Action::Recover),
+        need: Need::Somewhere(Action::Read),
     }
 
     /// Approves another person's request.
@@ -55,6 +57,16 @@ operations! {
         policy: Policy::Always(AdminOp::Approve),
         statuses: &[(204, "Approved")],
         id: Some("approve"),
+    }
+
+    /// Rejects a request, or withdraws the caller's own.
+    ///
+    /// Only a recovery-admin may reject another person's. An approval that has not been used ends too.
+    RejectRequest = DELETE "/api/v1/approvals/{number}" {
+        fn reject_request(number: u64) -> ();
+        need: Need::Somewhere(Action::Read),
+        policy: Policy::Always(AdminOp::Reject),
+        statuses: &[(204, "Rejected")],
     }
 
     /// Lists audit events.

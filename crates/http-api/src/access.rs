@@ -3,19 +3,20 @@
 //! A token is generated here and returned once. Only its hash is stored.
 
 use api::{
-    Approval, ApprovalList, ApproveRequest, AuditEventList, AuthMethod, Credential, CredentialCreated,
-    CredentialList, ListApprovals, ListAuditEvents, ListCredentials, RevokeCredential, RoleName, SCHEMA,
+    Action, Approval, ApprovalList, ApproveRequest, AuditEventList, AuthMethod, Credential,
+    CredentialCreated, CredentialList, ListApprovals, ListAuditEvents, ListCredentials, RejectRequest,
+    RevokeCredential, RoleName, SCHEMA,
 };
 use engine::catalog::{
-    self, Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, RemoveCredential,
-    Reply, Role,
+    self, Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, Reject,
+    RemoveCredential, Reply, Role,
 };
 use engine::time::Timestamp;
 use node::catalog::access::{audited, barred};
 use node::catalog::credentials::{TOKEN_PREFIX, token_hash};
 use operations::admin::audit;
 use operations::admin::convert::{resolve_time, time};
-use runtime::auth::{ROLES, authorize_credential, role_name};
+use runtime::auth::{ROLES, Resource, authorize_credential, role_name};
 use runtime::observe::codes;
 
 use super::App;
@@ -47,7 +48,15 @@ fn is_reserved(name: &str) -> bool {
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![route(list), route(create), route(revoke), route(approvals), route(approve), route(audit)]
+    vec![
+        route(list),
+        route(create),
+        route(revoke),
+        route(approvals),
+        route(approve),
+        route(reject),
+        route(audit),
+    ]
 }
 
 async fn list(app: App, _: ListCredentials) -> Result<CredentialList, Problem> {
@@ -143,9 +152,10 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
 }
 
 async fn approvals(app: App, _: ListApprovals) -> Result<ApprovalList, Problem> {
-    let now = app.api.now();
+    let (now, caller) = (app.api.now(), app.caller()?);
+    let sees_all = app.allow(Action::Recover, Resource::Node).is_ok();
     let mut waiting = app.node()?.catalog().approvals().await?;
-    waiting.retain(|row| Timestamp::from(row.expires) > now);
+    waiting.retain(|row| Timestamp::from(row.expires) > now && (sees_all || row.by == caller.name()));
     Ok(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() })
 }
 
@@ -160,8 +170,20 @@ async fn approve(app: App, ApproveRequest { number }: ApproveRequest) -> Result<
             return Err(Problem::new(&codes::APPROVAL_IMPOSSIBLE, why));
         }
     }
-    let approve = audited(caller.name(), Command::Approve(Approve { number }));
-    match app.api.change_access(approve).await? {
+    decide(&app, number, Command::Approve(Approve { number })).await
+}
+
+async fn reject(app: App, RejectRequest { number }: RejectRequest) -> Result<(), Problem> {
+    let waiting = app.node()?.catalog().approvals().await?;
+    let request = waiting.iter().find(|it| it.number == number).ok_or_else(|| no_request(number))?;
+    if request.by != app.caller()?.name() {
+        app.allow(Action::Recover, Resource::Node)?;
+    }
+    decide(&app, number, Command::Reject(Reject { number })).await
+}
+
+async fn decide(app: &App, number: u64, decision: Command) -> Result<(), Problem> {
+    match app.api.change_access(audited(app.caller()?.name(), decision)).await? {
         Reply::Refused(Refusal::NotFound) => Err(no_request(number)),
         Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
         _ => Ok(()),

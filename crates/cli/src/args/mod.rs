@@ -200,7 +200,7 @@ pub(crate) enum Command {
     /// Create and revoke credentials
     #[command(subcommand)]
     Credential(credential::Credential),
-    /// List and approve operations that need two-person approval
+    /// List, approve and reject operations that need two-person approval
     #[command(subcommand)]
     Approval(approval::Approval),
     /// Read and verify the audit log

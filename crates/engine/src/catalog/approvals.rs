@@ -5,10 +5,11 @@
 //! asked     --(a second caller approves)-->          approved
 //! approved  --(the requester retries: executed)-->   none
 //! asked or approved  --(15 minutes)-->               none
+//! asked or approved  --(rejected or withdrawn)-->    none
 //! asked or approved  --(either is revoked)-->        none
 //! ```
 //!
-//! The steps are recorded in the audit log. The node decides who may approve.
+//! The steps are recorded in the audit log. The node decides who may approve or reject.
 
 use crate::catalog::rows::{self, approval_key};
 use crate::catalog::{POLICY_SINCE, RecordAuditEvent, Refusal, State};
@@ -30,6 +31,14 @@ const PERSONAL_SINCE: u32 = 4;
 /// Approves another caller's request.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Approve {
+    /// The approval request's number.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+}
+
+/// Removes a request, whether or not it is approved. Needs cluster version 7.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Reject {
     /// The approval request's number.
     #[prost(uint64, tag = "1")]
     pub number: u64,
@@ -137,17 +146,24 @@ impl State<'_> {
 
     /// Approves another caller's request.
     pub(super) fn approve(&mut self, by: &str, number: u64) -> Loaded<Result<Approval, Refusal>> {
-        let key = approval_key(number);
-        let row: Option<Approval> = self.tx.get(&key)?;
-        let Some(mut row) = row.filter(|row| Timestamp::from(row.expires) > self.at) else {
-            return Ok(Err(Refusal::NotFound));
-        };
+        let Some(mut row) = self.open_request(number)? else { return Ok(Err(Refusal::NotFound)) };
         if row.by == by {
             return Ok(Err(Refusal::ApprovedBySelf));
         }
         by.clone_into(&mut row.approved_by);
-        self.tx.put(key, &row)?;
+        self.tx.put(approval_key(number), &row)?;
         Ok(Ok(row))
+    }
+
+    pub(super) fn reject(&mut self, number: u64) -> Loaded<Result<Approval, Refusal>> {
+        let Some(row) = self.open_request(number)? else { return Ok(Err(Refusal::NotFound)) };
+        self.tx.remove(approval_key(number))?;
+        Ok(Ok(row))
+    }
+
+    fn open_request(&self, number: u64) -> Loaded<Option<Approval>> {
+        let row: Option<Approval> = self.tx.get(&approval_key(number))?;
+        Ok(row.filter(|row| Timestamp::from(row.expires) > self.at))
     }
 }
 

@@ -34,7 +34,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 67, 70, 100, 101, 120, 130, 140, 175, 150, 151, 190"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 67, 70, 71, 100, 101, 120, 130, 140, 175, 150, 151, 190"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs cluster version 3.

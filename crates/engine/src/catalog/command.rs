@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::approvals::Approve;
+use super::approvals::{Approve, Reject};
 use super::audit::{Audited, RecordAuditEvent};
 use super::backup::{RestoreJob, SetBackup, UpdateRestore};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 67, 69, 70, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 67, 69, 70, 71, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
     )]
     pub command: Option<Command>,
 }
@@ -120,6 +120,9 @@ pub enum Command {
     /// Approves another caller's request. Requires `Audited`.
     #[prost(message, tag = "44")]
     Approve(Approve),
+    /// Rejects or withdraws an approval request.
+    #[prost(message, tag = "71")]
+    Reject(Reject),
     /// Sets a hub's placement policy.
     #[prost(message, tag = "50")]
     SetPlacementPolicy(SetPlacementPolicy),

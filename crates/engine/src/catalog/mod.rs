@@ -41,7 +41,7 @@ use crate::id::{HubId, LogId};
 use crate::rows::{Changes, KeyBuilder, Loaded, Needs, Range, Transaction, Value, WorkingSet, decode};
 use crate::time::Timestamp;
 
-pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
+pub use approvals::{APPROVAL_SECONDS, Approval, Approve, Reject, approvals};
 pub use audit::{
     AuditCheckpoint, AuditEventRecord, AuditEventView, AuditPage, Audited, Broken, ImportAuditEvents, Link,
     Outcome, RecordAuditEvent, audit_events,
@@ -229,7 +229,7 @@ impl State<'_> {
             Command::BeginRecovery(job) => self.begin_recovery(job),
             Command::UpdateRecovery(update) => self.update_recovery(update),
             // An approval needs an actor.
-            Command::Approve(_) => Ok(Reply::Refused(Refusal::Invalid)),
+            Command::Approve(_) | Command::Reject(_) => Ok(Reply::Refused(Refusal::Invalid)),
         }
     }
 }

@@ -264,6 +264,7 @@ impl<'a> Line<'a> {
             }),
             "break-lock" => Command::BreakLock(BreakLock { reason: name }),
             "approve" => Command::Approve(Approve { number: name.parse().unwrap() }),
+            "reject" => Command::Reject(Reject { number: name.parse().unwrap() }),
             "placement-policy" => {
                 Command::SetPlacementPolicy(SetPlacementPolicy { name, policy: placement::policy(self) })
             }
@@ -439,6 +440,7 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "audit-import.txt",
     "transfers.txt",
     "erasures.txt",
+    "rejections.txt",
     "placement.txt",
     "seeds.txt",
     "lost-on-the-way.txt",

@@ -529,6 +529,17 @@ pub(super) const ACTIONS: &[Action] = &[
         done: "Request approved",
     },
     Action {
+        verb: approvals::REJECT,
+        label: "Remove request",
+        effect: "Rejects or withdraws the request, so that its operation cannot run. Another attempt files a new one.",
+        is_destructive: false,
+        fields: &[field("id", "Request", Target)],
+        need: need::<api::RejectRequest>(),
+        call: |_, form| Ok(api::reject_request(form.number("id")?).into()),
+        result: "approvals",
+        done: "Request removed",
+    },
+    Action {
         verb: "upgrade pause",
         label: "Pause",
         effect: "Stops no further process. A restart that has begun still finishes.",

@@ -127,7 +127,7 @@ pub(crate) fn confirmation(ctx: &Context<'_>) -> Markup {
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let preview = match ctx.params.get("verb") {
         rewind::VERB => rewind::preview(ctx).await?,
-        approvals::VERB => approvals::preview(ctx).await?,
+        approvals::VERB | approvals::REJECT => approvals::preview(ctx).await?,
         drain::VERB => drain::preview(ctx).await,
         _ => Markup::default(),
     };

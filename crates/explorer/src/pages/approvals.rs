@@ -11,29 +11,33 @@ use crate::view::format::{deadline, or, plural};
 use crate::view::{self, Page, Tone, fact};
 
 pub(crate) const VERB: &str = "approval approve";
+pub(crate) const REJECT: &str = "approval reject";
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let list = ctx.api.call(api::list_approvals()).await?;
     let body = html! {
         @for it in &list.approvals {
+            @let number = it.number.to_string();
+            @let is_own = it.by == ctx.session.credential.as_ref().map_or("local", |it| &it.name);
             (view::card(&format!("Request {}", it.number), &html! {
                 (facts(ctx, it))
                 div.buttons {
                     @if !it.approved_by.is_empty() {
                         (view::badge(Tone::Good, &format!("Approved by {}", it.approved_by)))
                         (it.by) " must now repeat the operation."
-                    } @else if it.by == ctx.session.credential.as_ref().map_or("local", |it| &it.name) {
+                    } @else if is_own {
                         "Another recovery-admin must approve your request."
                     } @else {
-                        (actions::button(ctx, VERB, &it.number.to_string())) "To refuse it, let it expire."
+                        (actions::button(ctx, VERB, &number))
                     }
+                    (actions::button_with(ctx, REJECT, if is_own { "Withdraw" } else { "Reject" }, &[("id", &number)]))
                 }
             }))
         }
         @if list.approvals.is_empty() {
             section.card {
                 (view::empty("Nothing awaits approval",
-                    "With `two_person_approval = true` in the cluster specification, irreversible operations wait here."))
+                    "With `two_person_approval = true` in the cluster specification, irreversible operations wait here. Only a recovery-admin sees the requests of others."))
             }
         }
     };
@@ -69,7 +73,11 @@ fn arguments(request: &Approval) -> Markup {
 pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Markup> {
     let (number, list) = (ctx.params.number::<u64>("id")?, ctx.api.call(api::list_approvals()).await?);
     let found = list.approvals.iter().find(|it| it.number == number);
-    Ok(facts(ctx, found.ok_or_else(|| not_found(format!("request {number} has expired or was executed")))?))
+    Ok(facts(
+        ctx,
+        found
+            .ok_or_else(|| not_found(format!("request {number} has expired, or was executed or rejected")))?,
+    ))
 }
 
 /// A notice of the open requests, for a user who may see them.

@@ -149,7 +149,6 @@ fn menu_items(ctx: &Context<'_>) -> impl Iterator<Item = &'static MenuItem> {
         ctx.may(match item.pages[0] {
             "" => Need::Authenticated,
             "map" | "services" | "upgrades" | "recovery" | "drills" => Need::Node(Action::Read),
-            "approvals" => Need::Node(Action::Recover),
             "audit" => Need::Node(Action::Secure),
             _ => Need::Hub(Action::Read),
         })

@@ -91,8 +91,8 @@ async function noRoleIsOfferedWhatItIsRefused() {
       const form = { verb, ...Object.fromEntries(FIELDS.map((name) => [name, ABSENT])) };
       const submit = ({ request }) => request.post("action", { form, headers: { origin: new URL(root).origin } });
       assert.notEqual((await submit(page)).status(), 403, `${roles}: ${verb}`);
-      // This shows that the form got as far as the check of roles.
-      assert.equal((await submit(viewer.page)).status(), 403, verb);
+      // This shows that the form got as far as the check of roles. Any role may withdraw its own request.
+      if (verb !== "approval reject") assert.equal((await submit(viewer.page)).status(), 403, verb);
     }
     await page.close();
   }
@@ -135,9 +135,22 @@ async function aBulkPurgeIsApprovedAndUndone({ page, see, follow, press, fill },
   const [id, spared] = [`${prefix}1`, `${name}-spared`];
   for (const it of [id, spared]) await finish(it);
   const requester = await openAs(await tokenOf(name, ["operator"]), page.viewportSize());
-  await requester.page.goto(`bulk?verb=purge&prefix=${prefix}`);
-  await requester.press("Purge 1 instance");
-  await requester.see("Approval requested");
+  async function ask() {
+    await requester.page.goto(`bulk?verb=purge&prefix=${prefix}`);
+    await requester.press("Purge 1 instance");
+    await requester.see("Approval requested");
+  }
+  await ask();
+  await requester.follow("See or withdraw the request");
+  await requester.follow("Withdraw");
+  await requester.press("Remove request");
+  await requester.see("Nothing awaits approval");
+  await ask();
+  await page.goto("approvals");
+  await follow("Reject");
+  await press("Remove request");
+  await see("Nothing awaits approval");
+  await ask();
   await page.goto("./");
   await follow("See what is requested");
   await follow("Approve");

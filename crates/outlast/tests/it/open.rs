@@ -149,7 +149,13 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     by("bob", "outlast backup enable orders --to $PWD/store").succeeded();
     let disable = "outlast backup disable orders --yes";
     assert!(by("bob", disable).failed_with(5).contains("OL-2083"));
+    shell(dir, http, "outlast credential create dan --role operator > dan.token").succeeded();
+    assert!(!by("dan", "outlast approval list").succeeded().contains("disable-backup"));
+    by("dan", "outlast approval reject 2").failed_with(3);
     by("cid", "outlast approval approve 2").succeeded();
+    by("bob", "outlast approval reject 2").succeeded();
+    assert!(by("bob", disable).failed_with(5).contains("OL-2083"), "the approval was withdrawn");
+    by("cid", "outlast approval approve 3").succeeded();
     by("bob", disable).succeeded();
 
     shell(dir, http, "outlast credential create eve --role viewer > eve.token").succeeded();

@@ -19,6 +19,8 @@ pub(crate) enum Approval {
     List,
     /// Approve another user's request
     Approve(Op<api::ApproveRequest>),
+    /// Reject another user's request, or withdraw your own
+    Reject(Op<api::RejectRequest>),
 }
 
 const COLUMNS: &[Column<api::Approval>] = &[
@@ -43,6 +45,12 @@ impl Approval {
                 client.send(op.request()).await?;
                 output::print_done(&json!({ "schema": 1, "number": op.number }), global)?;
                 global.hint("approved; the requester must now run the command again");
+                Ok(Exit::Done)
+            }
+            Self::Reject(op) => {
+                client.send(op.request()).await?;
+                output::print_done(&json!({ "schema": 1, "number": op.number }), global)?;
+                global.hint("the request is removed; another attempt at the operation files a new one");
                 Ok(Exit::Done)
             }
         }

@@ -37,10 +37,14 @@ impl State<'_> {
                 event.detail.push_str("the cluster is locked");
             }
             Reply::Refused(refusal)
-        } else if let Command::Approve(approve) = command {
-            match self.approve(&audited.by, approve.number)? {
-                Ok(approved) => {
-                    event.detail = format!("{} {} by {}", approved.verb, approved.on, approved.by);
+        } else if let Some(decided) = match command {
+            Command::Approve(it) => Some(self.approve(&audited.by, it.number)?),
+            Command::Reject(it) => Some(self.reject(it.number)?),
+            _ => None,
+        } {
+            match decided {
+                Ok(request) => {
+                    event.detail = format!("{} {} by {}", request.verb, request.on, request.by);
                     Reply::Noted
                 }
                 Err(refusal) => Reply::Refused(refusal),

@@ -159,6 +159,7 @@ impl Command {
             }
             Self::BreakLock(_) => Policy::unaudited(Op::BreakLock),
             Self::Approve(it) => Policy::of(Op::Approve, &it.number, ""),
+            Self::Reject(it) => Policy::of(Op::Reject, &it.number, ""),
             Self::RecordAuditEvent(it) => Policy::of_event(it),
 
             Self::SetBackup(it) => it.audit_text().into(),

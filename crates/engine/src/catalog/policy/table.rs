@@ -154,6 +154,8 @@ admin_operations! {
         BreakLock: "break-lock", 2, Never, Never, Same;
         /// Approve a request
         Approve: "approve", 2, Never, Never, Same;
+        /// Reject or withdraw a request
+        Reject: "reject", 7, Never, Never, Same;
         /// Enable a backup, or keep it longer
         EnableBackup: "enable-backup", 5, Always, Never, Exempt;
         /// Shorten a backup's retention, or change its location

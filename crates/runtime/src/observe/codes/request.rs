@@ -301,7 +301,7 @@ super::codes! { REQUEST_CODES
     Error APPROVAL_MISSING "OL-2083" "operation requires two-person approval" {
         "The operation is irreversible, and the cluster requires a second person to approve it. An approval request is now open for 15 minutes."
         "Nothing was changed."
-        "Ask another recovery-admin to review `outlast approval list` and run `outlast approval approve NUMBER`, then repeat your command. If the request is not listed, too many are pending: retry after some expire."
+        "Ask another recovery-admin to review `outlast approval list` and run `outlast approval approve NUMBER`, then repeat your command. If the request is not listed, too many are pending: withdraw some with `outlast approval reject NUMBER`."
     }
     Error APPROVAL_IMPOSSIBLE "OL-2084" "approval request cannot be approved" {
         "The request does not exist, has expired, or was made by the same person who is approving it."
