@@ -1,8 +1,12 @@
 //! Enforces a command's policy: the change lock, then two-person approval, then the command and its audit event.
 
 use super::{AdminOp, Guard, POLICY_SINCE, Policy, Rules, Scratch};
+use crate::catalog::rows::{NodeRow, node_key};
 use crate::catalog::{Audited, Command, Lock, RecordAuditEvent, Refusal, Reply, State};
 use crate::rows::Loaded;
+
+/// The cluster version from which the audit event of an operation on a node holds the node's name.
+const NODE_NAMES_SINCE: u32 = 7;
 
 impl State<'_> {
     /// Executes a command unless the lock forbids it.
@@ -31,6 +35,7 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::Invalid));
         };
         let (nodes, policy) = (self.meta.nodes, self.policy_of(command)?);
+        let node_name = self.name_of_node(&policy, &event)?;
         let reply = if let Some(refusal) = self.check_guards(&audited.by, &policy, &event)? {
             if refusal == Refusal::Locked && !event.refused {
                 event.detail.push_str(if event.detail.is_empty() { "" } else { "; " });
@@ -61,11 +66,23 @@ impl State<'_> {
         {
             self.forget_approvals(|row| row.on == event.on)?;
         }
+        if let Some(name) = node_name {
+            event.detail.push_str(if event.detail.is_empty() { "node " } else { "; node " });
+            event.detail.push_str(&name);
+        }
         // A join token's holder may retry freely, so only the attempt that added the node is audited.
         if !matches!(command, Command::RegisterNode(_)) || self.meta.nodes != nodes {
             self.append_audit_event(&audited.by, event, &reply);
         }
         Ok(reply)
+    }
+
+    /// The name of the node that an event names by id. The catalog forgets it when the node is removed.
+    fn name_of_node(&self, policy: &Policy, event: &RecordAuditEvent) -> Loaded<Option<String>> {
+        let on_node = [AdminOp::DrainNode, AdminOp::ResumeNode, AdminOp::RemoveNode, AdminOp::SetCapacity];
+        let is_recorded = on_node.contains(&policy.operation) && self.has_cluster_version(NODE_NAMES_SINCE);
+        let Some(id) = event.on.parse().ok().filter(|_| is_recorded) else { return Ok(None) };
+        Ok(self.tx.get::<NodeRow>(&node_key(id))?.map(|it| it.name))
     }
 
     fn check_guards(
