@@ -2,11 +2,19 @@
 
 use super::{AdminOp, Guard, POLICY_SINCE, Policy, Rules, Scratch};
 use crate::catalog::rows::{NodeRow, node_key};
-use crate::catalog::{Audited, Command, Lock, RecordAuditEvent, Refusal, Reply, State};
+use crate::catalog::{Approval, Audited, Command, Lock, RecordAuditEvent, Refusal, Reply, State};
 use crate::rows::Loaded;
 
 /// The cluster version from which the audit event of an operation on a node holds the node's name.
 const NODE_NAMES_SINCE: u32 = 7;
+
+/// The reply to an approval or a rejection. Its audit event names the request.
+fn decided(request: Result<Approval, Refusal>, event: &mut RecordAuditEvent) -> Reply {
+    request.map_or_else(Reply::Refused, |it| {
+        event.detail = format!("{} {} by {}", it.verb, it.on, it.by);
+        Reply::Noted
+    })
+}
 
 impl State<'_> {
     /// Executes a command unless the lock forbids it.
@@ -42,18 +50,10 @@ impl State<'_> {
                 event.detail.push_str("the cluster is locked");
             }
             Reply::Refused(refusal)
-        } else if let Some(decided) = match command {
-            Command::Approve(it) => Some(self.approve(&audited.by, it.number)?),
-            Command::Reject(it) => Some(self.reject(it.number)?),
-            _ => None,
-        } {
-            match decided {
-                Ok(request) => {
-                    event.detail = format!("{} {} by {}", request.verb, request.on, request.by);
-                    Reply::Noted
-                }
-                Err(refusal) => Reply::Refused(refusal),
-            }
+        } else if let Command::Approve(approve) = command {
+            decided(self.approve(&audited.by, approve.number)?, &mut event)
+        } else if let Command::Reject(reject) = command {
+            decided(self.reject(reject.number)?, &mut event)
         } else {
             self.execute_under(&policy, command)?
         };
