@@ -3,7 +3,7 @@
 use api::{BulkAction, CauseList, ListCauses, SCHEMA};
 use engine::id::InstanceId;
 use engine::partition::StatusName;
-use engine::partition::search::{Cause, Search};
+use engine::partition::search::{Cause, Grouping, Search};
 use engine::partition::view::InstanceView;
 use node::lists::Detail;
 use operations::admin::convert::time;
@@ -39,15 +39,16 @@ async fn list(
         Ok::<_, Problem>(selection.by_id(&hub, Detail::Bare, from, INSTANCES_MAX).await?)
     });
     let (page, as_of) = read_mode.read(&app, read).await?;
-    let causes = page.items.iter().filter_map(group_of_one).collect();
+    let grouping = Grouping::of(app.node()?.catalog().cached().cluster_settings.cluster_version());
+    let causes = page.items.iter().filter_map(|it| group_of_one(it, grouping)).collect();
     let next = page.next.map(|place| cursor::write(&name, &cursor::list_text(place)));
     let mut grouped = CauseList::default();
     grouped.merge(CauseList { schema: SCHEMA, causes, as_of, next, scan: page.scan });
     Ok(grouped)
 }
 
-fn group_of_one(view: &InstanceView) -> Option<api::Cause> {
-    let (cause, at) = (Cause::of(view)?, time(view.completed.unwrap_or(view.updated)));
+fn group_of_one(view: &InstanceView, grouping: Grouping) -> Option<api::Cause> {
+    let (cause, at) = (Cause::of(view, grouping)?, time(view.completed.unwrap_or(view.updated)));
     Some(api::Cause {
         id: format!("{:016x}", cause.id()),
         status: cause.state.to_owned(),

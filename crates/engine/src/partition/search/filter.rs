@@ -1,6 +1,6 @@
 //! The conditions of a search. The types are also their encoding between nodes.
 
-use super::{Cause, INDEX_SINCE, Position, SEARCH_SINCE};
+use super::{Cause, Grouping, INDEX_SINCE, Position, SEARCH_SINCE};
 use crate::partition::StatusName;
 use crate::partition::view::{InstanceView, InstancesFilter, Waiting};
 use crate::time::{StoredTimestamp, Timestamp};
@@ -207,7 +207,8 @@ impl Search {
     }
 
     pub(super) fn matches_cause(&self, view: &InstanceView) -> bool {
-        self.cause.is_none_or(|wanted| Cause::of(view).is_some_and(|cause| cause.id() == wanted))
+        let id = |grouping| Cause::of(view, grouping).map(|it| it.id());
+        self.cause.is_none() || id(Grouping::Version7) == self.cause || id(Grouping::Version6) == self.cause
     }
 }
 

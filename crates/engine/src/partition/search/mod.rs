@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-pub use self::cause::Cause;
+pub use self::cause::{Cause, Grouping};
 pub use self::filter::{Attributes, Period, Search, Values};
 pub use self::indexes::Position;
 use super::listing::PAGE_BYTES;
