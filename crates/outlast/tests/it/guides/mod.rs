@@ -6,6 +6,7 @@ mod changing_code;
 mod getting_started;
 mod multi_site;
 mod page;
+mod production;
 mod reader;
 mod testing;
 

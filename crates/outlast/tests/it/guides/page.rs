@@ -13,6 +13,8 @@ pub(super) struct Page {
     pub(super) files: Vec<(String, String)>,
     /// Section heading and command line, in page order.
     pub(super) commands: VecDeque<(String, String)>,
+    /// The TOML blocks that name no file.
+    pub(super) settings: String,
 }
 
 impl Page {
@@ -38,6 +40,8 @@ impl Page {
                 .and_then(|it| it.split_once('\n'))
             {
                 page.files.push((name.to_owned(), contents.to_owned()));
+            } else if language == "toml" {
+                page.settings += code;
             }
         }
         page
