@@ -325,6 +325,9 @@ pub struct Instance {
     pub parent: Option<String>,
     /// Number of history events.
     pub history_events: u64,
+    /// Number of raised events, results and other events that wait for its next turn. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_events: Option<u32>,
     /// Size of the history with all payloads. Absent in lists and in reads from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history_bytes: Option<u64>,

@@ -122,6 +122,7 @@ pub(super) fn instance(view: InstanceView, partitions: u32, statuses: &[ItemStat
         tags: view.tags,
         parent: view.parent.map(|parent| parent.instance),
         history_events: view.history_events,
+        pending_events: Some(view.inbox).filter(|it| *it > 0),
         history_bytes: None,
         work_item: None,
         activities: None,

@@ -3,7 +3,7 @@
 use serde_json::value::RawValue;
 
 use super::Input::{Argument, Flag, Hub, Json, Lines, Target, Text};
-use super::{Action, Field, Input, drain, rewind};
+use super::{Action, Field, Input, call, drain, rewind};
 use crate::client::{Call, Result, invalid};
 use crate::pages::approvals;
 use crate::params::Params;
@@ -212,7 +212,22 @@ pub(super) const ACTIONS: &[Action] = &[
         need: need::<api::SignalEntity>(),
         call: signal,
         result: "entity",
-        done: "Signal sent. If its operation fails, the error is not recorded here",
+        done: "Signal sent. It has no reply; Call shows a result or a failure",
+    },
+    Action {
+        verb: call::VERB,
+        label: "Call",
+        effect: "Runs an operation on the entity, and shows its result or its failure.",
+        is_destructive: false,
+        fields: &[HUB, ENTITY, field("operation", "Operation", Argument), DATA],
+        need: need::<api::CallEntity>(),
+        call: |hub, form| {
+            let (query, data) =
+                (api::WaitQuery { timeout: Some(call::WAIT.to_owned()) }, json(form, "data")?);
+            Ok(api::call_entity(hub, form.get("id"), form.get("operation"), &query, data.as_deref()).into())
+        },
+        result: "entity",
+        done: "",
     },
     Action {
         verb: "entity stop",

@@ -1,10 +1,12 @@
 //! Actions that are one API call: a form with its effect and command line, then a redirect to the result.
 
+mod call;
 mod catalog;
 mod drain;
 mod rewind;
 
 use api::ProblemBody;
+use bytes::Bytes;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -71,6 +73,12 @@ struct Outcome {
     changed: Option<bool>,
 }
 
+impl Outcome {
+    fn of(body: &[u8]) -> Self {
+        decode(body).unwrap_or_default()
+    }
+}
+
 fn find(verb: &str) -> Result<&'static Action> {
     let action = catalog::ACTIONS.iter().find(|action| action.verb == verb);
     action.ok_or_else(|| not_found("the explorer has no such action".to_owned()))
@@ -131,17 +139,22 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         drain::VERB => drain::preview(ctx).await,
         _ => Markup::default(),
     };
-    form(ctx, None, &preview)
+    form(ctx, (None, false), &preview)
 }
 
 pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     let action = requested(ctx)?;
     let outcome = match execute(ctx, action, &ctx.params).await {
-        Ok(outcome) => outcome,
+        Ok(body) if action.verb == call::VERB => {
+            let reply: api::EntityCall = decode(&body)?;
+            return form(ctx, (None, !reply.done), &call::reply(&reply)).map(Reply::Page);
+        }
+        Ok(body) => Outcome::of(&body),
         Err(problem) => {
             // The next attempt at a reset is bound to a current preview.
             let preview = if ctx.params.has("digest") { rewind::preview(ctx).await.ok() } else { None };
-            return form(ctx, Some(&problem), &preview.unwrap_or_default()).map(Reply::Page);
+            return form(ctx, (Some(&problem), problem.status >= 500), &preview.unwrap_or_default())
+                .map(Reply::Page);
         }
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
@@ -157,7 +170,7 @@ pub(crate) fn effect(verb: &str) -> Result<&'static str> {
 /// Runs an action for another page, and returns whether it changed anything.
 pub(crate) async fn apply(ctx: &Context<'_>, verb: &str, form: &Params) -> Result<bool> {
     let action = find(verb)?;
-    Ok(execute(ctx, action, form).await?.changed != Some(false))
+    Ok(Outcome::of(&execute(ctx, action, form).await?).changed != Some(false))
 }
 
 /// Trims what the user has typed or pasted, and converts times that were copied from a page.
@@ -170,7 +183,7 @@ fn normalize(action: &Action, form: &Params) -> Params {
     })
 }
 
-async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<Outcome> {
+async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<Bytes> {
     for field in action.fields.iter().filter(|it| matches!(it.input, Input::Target | Input::Argument)) {
         form.required(field.name)?;
     }
@@ -182,7 +195,7 @@ async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<Ou
         return Err(invalid(format!("{at:?} has no time zone; write \"{at} {zone}\" or \"{at} UTC\"")));
     }
     let call = (action.call)(&ctx.hub, &form)?.header("idempotency-key", form.optional("key"));
-    Ok(decode(&ctx.api.send(call).await?).unwrap_or_default())
+    ctx.api.send(call).await
 }
 
 /// The command line that does the same as the form.
@@ -205,10 +218,14 @@ pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
     Ok(line.to_string())
 }
 
-fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>, preview: &Markup) -> Result<Page> {
+/// If the last request may still take effect, the form repeats its idempotency key.
+fn form(
+    ctx: &Context<'_>,
+    (refusal, is_open): (Option<&ProblemBody>, bool),
+    preview: &Markup,
+) -> Result<Page> {
     let action = requested(ctx)?;
-    // After an unknown outcome, a retry must have the same idempotency key.
-    let key = refusal.filter(|it| it.status >= 500).and_then(|_| ctx.params.optional("key"));
+    let key = ctx.params.optional("key").filter(|_| is_open);
     let line = command(ctx)?;
     let body = html! {
         @if let Some(refusal) = refusal { (view::problem(refusal)) }

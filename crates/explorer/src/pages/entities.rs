@@ -115,6 +115,7 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
     };
     let buttons = html! {
         (actions::button(ctx, "entity signal", id))
+        (actions::button(ctx, "entity call", id))
         (actions::button(ctx, "entity stop", id))
         @if entity.stuck.is_some() || entity.stopped { (actions::button(ctx, "entity resume", id)) }
     };

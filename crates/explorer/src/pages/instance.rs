@@ -146,6 +146,9 @@ fn facts(ctx: &Context<'_>, it: &Instance) -> Markup {
             (fact("Created", &exact(&it.created_at)))
             (fact("Last progress", &relative(&it.updated_at, ctx.now)))
             (fact("Duration", &instances::duration(it, ctx.now)))
+            @if let Some(count) = it.pending_events {
+                (fact("For the next turn", &view::format::plural(count.into(), "event")))
+            }
             @if let Some(bytes) = it.history_bytes { (fact("History size", &view::format::bytes(bytes))) }
             @if let Some(size) = &it.work_item {
                 (fact("Work item", &html! {

@@ -44,7 +44,7 @@ async function openAs(token, viewport) {
     await target.waitFor();
     await page.waitForLoadState();
     assert.deepEqual(await overflows(page), [], page.url());
-    if (viewport === PHONE) return target.tap();
+    if (viewport === PHONE) return Promise.all([page.waitForEvent("load"), target.tap()]);
     for (let stops = 0; !(await target.evaluate((it) => it.matches(":focus"))); stops++) {
       assert.ok(stops < TAB_STOPS_MAX, `the Tab key does not reach ${name}`);
       await page.keyboard.press("Tab");
@@ -107,8 +107,22 @@ async function waitsSayForWhatAndUntilWhen({ page, see, follow }, id) {
   await start("fragile", id, "order");
   await page.goto(`instance?hub=fragile&id=${id}`);
   await see("Waiting for a worker", ".notice");
+  await api("POST", `hubs/fragile/instances/${id}/events/packed`, {});
+  await page.reload();
+  await see(/For the next turn2 events/);
   await follow("See the connected workers");
   await see("No connected workers");
+}
+
+async function aCallShowsItsResultOrFailure({ page, see, press, fill }, key) {
+  for (const [amount, reply] of [[41, /returned42/], [-1, /failed.*negative amount/]]) {
+    await page.goto(`action?verb=entity+call&id=@till@${key}`);
+    await fill("Operation", "take");
+    await page.locator("[name=data]").fill(`${amount}`);
+    do await press("Call");
+    while (/is queued/.test(await page.innerText("form .notice")));
+    await see(reply, ".notice");
+  }
 }
 
 async function aPurgeIsSeenAndUndone({ page, see, follow, press }, id) {
@@ -177,7 +191,8 @@ async function aBulkPurgeIsApprovedAndUndone({ page, see, follow, press, fill },
 
 async function work(name, viewport) {
   const tab = await openAs(setup.admin, viewport);
-  for (const task of [waitsSayForWhatAndUntilWhen, aPurgeIsSeenAndUndone, aBulkPurgeIsApprovedAndUndone]) {
+  const tasks = [waitsSayForWhatAndUntilWhen, aCallShowsItsResultOrFailure];
+  for (const task of [...tasks, aPurgeIsSeenAndUndone, aBulkPurgeIsApprovedAndUndone]) {
     console.log(task.name);
     await task(tab, name);
   }

@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { setup } from "./browser.mjs";
 
 const require = createRequire(`${process.env.OUTLAST_NPM}/package.json`);
-const { NoOpLogger, TaskHubGrpcWorker } = require("@microsoft/durabletask-js");
+const { NoOpLogger, TaskEntity, TaskHubGrpcWorker } = require("@microsoft/durabletask-js");
 
 export const bank = { isDown: true };
 
@@ -23,11 +23,19 @@ async function* nap(context) {
   yield context.createTimer(7_200);
 }
 
+class Till extends TaskEntity {
+  take(amount) {
+    if (amount < 0) throw new Error("negative amount");
+    return amount + 1;
+  }
+}
+
 export async function startWorkers() {
   for (const hostAddress of setup.grpc) {
     const worker = new TaskHubGrpcWorker({ hostAddress, logger: new NoOpLogger() });
     worker.addOrchestrator(order);
     worker.addOrchestrator(nap);
+    worker.addNamedEntity("till", () => new Till());
     worker.addNamedActivity("reserve", () => "shelf 4");
     worker.addNamedActivity("charge", (_, needsBank) => {
       if (needsBank && bank.isDown) throw new Error("the bank is down");
