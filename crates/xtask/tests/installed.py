@@ -1,6 +1,7 @@
 """Installs each package and uses it. `cargo xtask install-test` runs this in its own namespaces."""
 
 import contextlib
+import json
 import os
 import shlex
 import socket
@@ -54,10 +55,23 @@ def server(command, user=None):
     path.unlink()
 
 
+def run_first_orchestration(binary):
+    """Runs the tutorial's worker with the published SDK, whose interpreter is the first argument."""
+    page = Path(__file__).parents[3] / "docs/getting-started/first-orchestration.md"
+    Path("greet.py").write_text(page.read_text().split("```python\n")[1].split("```")[0])
+    command = [sys.argv[1], "greet.py", "127.0.0.1:4001", "default"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, env={}) as worker:
+        run(binary, "instance", "start", "greet", "--id", "greet-1", "--input", '"world"')
+        run(binary, "instance", "raise", "greet-1", "answer", "--data", '"come in"')
+        ended = subprocess.check_output([binary, "-o", "json", "instance", "wait", "greet-1"], timeout=LIMIT_SECONDS)
+        assert json.loads(ended)["output"] == ["hello world", "come in"], ended
+        worker.communicate(b"\n", timeout=LIMIT_SECONDS)
+
+
 def check_binary(prefix):
     binary = Path(prefix, "bin/outlast").resolve()
     with server([binary, "dev", "--data", f"{prefix}/data"]):
-        run(binary, "hub", "create", "orders")
+        run_first_orchestration(binary)
     run(binary, "demo", "--once")
 
 
@@ -68,6 +82,8 @@ def check_deb():
     service = shlex.split(unit["ExecStart"]), unit["User"]
     with server(*service):
         run("/usr/bin/outlast", "hub", "create", "orders")
+        run("/usr/bin/outlast", "hub", "create", "default")
+        run_first_orchestration("/usr/bin/outlast")
     run("/usr/bin/outlast", "demo", "--once")
 
     run("dpkg", "--purge", "outlast")

@@ -29,7 +29,7 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
     program("cp").args(&["-R"]).args(&[&packages, &scratch]).succeed()?;
     program("unshare")
         .args(&["--mount", "--net", "--pid", "--fork", "--mount-proc", "python3", "-B"])
-        .args(&[root().join("crates/xtask/tests/installed.py")])
+        .args(&[root().join("crates/xtask/tests/installed.py"), crate::test::sdk_python()?])
         .directory(&scratch)
         .succeed()
         .with_context(|| format!("check the installations in {}; this needs root", scratch.display()))?;

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-pub(crate) use sdks::python_packages;
+pub(crate) use sdks::{python as sdk_python, python_packages};
 
 use crate::process::cargo;
 use crate::repository::in_target;

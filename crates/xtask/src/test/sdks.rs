@@ -32,7 +32,7 @@ pub(super) fn browser_tools() -> Result<PathBuf> {
 }
 
 /// Returns an interpreter that has the Python SDK.
-pub(super) fn python() -> Result<PathBuf> {
+pub(crate) fn python() -> Result<PathBuf> {
     python_packages("venv", &format!("{SDK}/requirements.txt"))
 }
 
