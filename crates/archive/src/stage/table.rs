@@ -41,7 +41,7 @@ fn ends_erasure(effects: &Effects) -> bool {
 pub struct StagedTable {
     tables: Arc<Tables>,
     /// An erasure has ended since the file was created, so the next checkpoint rewrites it.
-    holds_erased: bool,
+    pub(super) holds_erased: bool,
     applied: LogId,
     /// The last entry whose digest matched, or else the position at which the file was opened.
     confirmed: u64,

@@ -272,7 +272,11 @@ impl Standby {
         // Progress is reported first, unless every call makes some.
         let has_time = self.tails.iter().map(Tail::index).eq(before)
             || has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY);
-        if !is_final && has_time && self.checkpoint.1 > 0 {
+        if !is_final && self.tails.iter().any(|tail| tail.table.holds_erased) {
+            // The owner takes the report of an erasure's last entry to mean that the files are clean.
+            self.checkpoint = (now, self.tails.len());
+            self.save(self.tails.len())?;
+        } else if !is_final && has_time && self.checkpoint.1 > 0 {
             self.save(self.tails.len().div_ceil(CHECKPOINT_STEPS))?;
         }
         outcome

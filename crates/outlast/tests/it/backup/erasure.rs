@@ -316,7 +316,7 @@ fn a_standby_erases_its_files_and_is_named_while_it_is_down() {
         || field(&orders(&east, "instance erasures")["erasures"], "state"),
         |it| *it == ["done", "done"],
     );
-    until_it_is(|| holders(&[&store.0.join("west")]), Vec::is_empty);
+    assert_clean(&[&store.0.join("west")]);
     run(&west, "link switchover orders --abort-after 2m");
     assert_eq!(field(&orders(&west, "entity list")["entities"], "id"), ["@cart@bob"]);
 }
