@@ -2,9 +2,9 @@
 
 use axum::response::Response;
 use futures_util::future::BoxFuture;
-use http::StatusCode;
+use http::{Method, StatusCode};
 use node::catalog::access::track_refusals;
-use runtime::auth::Action::{Administer, Deploy, Purge, Recover, Repair, Secure};
+use runtime::auth::Action::{Administer, Deploy, Purge, Read, Recover, Repair, Secure};
 use runtime::observe::codes::{self, Code};
 
 use crate::App;
@@ -24,6 +24,8 @@ impl AuditedRefusals {
     pub(super) fn of(route: &Route) -> Option<Self> {
         match route.need.action()? {
             Administer | Repair | Recover | Secure | Deploy => Some(Self::All),
+            // Its handler decides whose approval request the caller may remove.
+            Read if route.method == Method::DELETE => Some(Self::Denials),
             action => (action == Purge || route.ends_instances).then_some(Self::Denials),
         }
     }

@@ -151,7 +151,7 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     assert!(by("bob", disable).failed_with(5).contains("OL-2083"));
     shell(dir, http, "outlast credential create dan --role operator > dan.token").succeeded();
     assert!(!by("dan", "outlast approval list").succeeded().contains("disable-backup"));
-    by("dan", "outlast approval reject 2").failed_with(3);
+    assert!(by("dan", "outlast approval reject 2").failed_with(1).contains("OL-2027"));
     by("cid", "outlast approval approve 2").succeeded();
     by("bob", "outlast approval reject 2").succeeded();
     assert!(by("bob", disable).failed_with(5).contains("OL-2083"), "the approval was withdrawn");
@@ -162,5 +162,5 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     by("eve", "outlast hub create mine || true").succeeded();
     let log = shell(dir, http, "outlast audit list").succeeded();
     let is_denial = |line: &str| ["eve", "POST /api/v1/hubs", "refused"].iter().all(|it| line.contains(it));
-    assert!(log.lines().any(is_denial), "{log}");
+    assert!(log.lines().any(is_denial) && log.contains("DELETE /api/v1/approvals/2"), "{log}");
 }
