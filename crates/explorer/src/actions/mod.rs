@@ -200,6 +200,10 @@ async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<By
 
 /// The command line that does the same as the form.
 pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
+    command_with(ctx, ctx.params.get("key"))
+}
+
+fn command_with(ctx: &Context<'_>, key: &str) -> Result<String> {
     let action = requested(ctx)?;
     let form = normalize(action, &ctx.params);
     let line = action.fields.iter().fold(CommandLine::new(action.verb), |line, field| {
@@ -215,7 +219,8 @@ pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
             Input::Flag => line.flag(field.name, !value.is_empty()),
         }
     });
-    Ok(line.to_string())
+    // A call that is still queued must not run a second time.
+    Ok(line.option("idempotency-key", if action.verb == call::VERB { key } else { "" }).to_string())
 }
 
 /// If the last request may still take effect, the form repeats its idempotency key.
@@ -225,8 +230,8 @@ fn form(
     preview: &Markup,
 ) -> Result<Page> {
     let action = requested(ctx)?;
-    let key = ctx.params.optional("key").filter(|_| is_open);
-    let line = command(ctx)?;
+    let key = ctx.params.optional("key").filter(|_| is_open).unwrap_or_else(|| ctx.api.host.fresh_id());
+    let line = command_with(ctx, &key)?;
     let body = html! {
         @if let Some(refusal) = refusal { (view::problem(refusal)) }
         form.card.stack.narrow method="post" action="./action" data-command {
@@ -234,7 +239,7 @@ fn form(
             (preview)
             input type="hidden" name="verb" value=(action.verb);
             input type="hidden" name="hub" value=(ctx.hub);
-            input type="hidden" name="key" value=(key.unwrap_or_else(|| ctx.api.host.fresh_id()));
+            input type="hidden" name="key" value=(key);
             @for field in action.fields { (input(field, ctx.params.get(field.name))) }
             div.buttons {
                 button.button.(if action.is_destructive { "danger" } else { "accent" }) { (action.label) }

@@ -75,8 +75,7 @@ pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Markup> {
     let found = list.approvals.iter().find(|it| it.number == number);
     Ok(facts(
         ctx,
-        found
-            .ok_or_else(|| not_found(format!("request {number} has expired, or was executed or rejected")))?,
+        found.ok_or_else(|| not_found(format!("request {number} is no longer open, or is not yours")))?,
     ))
 }
 

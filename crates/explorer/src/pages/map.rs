@@ -47,8 +47,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         section.card {
             (grid(ctx, &topology, depth, &lost))
             p.legend {
-                span.replica.leader { "0" } "Leader of partition 0" span.replica { "0" } "Follower"
-                span.replica.learner { "0" } "Learner or witness" span.replica.leaderless { "0" } "No leader"
+                span { span.replica.leader { "0" } "Leader of partition 0" }
+                span { span.replica { "0" } "Follower" }
+                span { span.replica.learner { "0" } "Learner or witness" }
+                span { span.replica.leaderless { "0" } "No leader" }
             }
         }
     };

@@ -159,8 +159,8 @@ pub(crate) fn problem(problem: &ProblemBody) -> Markup {
                 strong { "Approval requested " (code(&problem.code)) }
                 p {
                     "Nothing has changed yet. Keep this page open. Once another recovery-admin has approved it "
-                    "under Approvals, submit the same form again. You have 15 minutes. "
-                    a href="./approvals" { "See or withdraw the request" }
+                    "under Approvals, submit the form below. You have 15 minutes. "
+                    a href="./approvals" target="_blank" { "See or withdraw the request" }
                 }
             }
         };

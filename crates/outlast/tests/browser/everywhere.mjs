@@ -119,6 +119,7 @@ async function aCallShowsItsResultOrFailure({ page, see, press, fill }, key) {
     await page.goto(`action?verb=entity+call&id=@till@${key}`);
     await fill("Operation", "take");
     await page.locator("[name=data]").fill(`${amount}`);
+    await see(/--idempotency-key \w/, "form");
     do await press("Call");
     while (/is queued/.test(await page.innerText("form .notice")));
     await see(reply, ".notice");
@@ -155,7 +156,8 @@ async function aBulkPurgeIsApprovedAndUndone({ page, see, follow, press, fill },
     await requester.see("Approval requested");
   }
   await ask();
-  await requester.follow("See or withdraw the request");
+  // The link opens another tab, which keeps the form.
+  await requester.page.goto(await requester.page.locator(".notice a[target=_blank][href$=approvals]").getAttribute("href"));
   await requester.follow("Withdraw");
   await requester.press("Remove request");
   await requester.see("Nothing awaits approval");

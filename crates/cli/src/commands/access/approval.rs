@@ -44,7 +44,7 @@ impl Approval {
             Self::Approve(op) => {
                 client.send(op.request()).await?;
                 output::print_done(&json!({ "schema": 1, "number": op.number }), global)?;
-                global.hint("approved; the requester must now run the command again");
+                global.hint("approved; the requester must now repeat the command, with any option that its refusal named");
                 Ok(Exit::Done)
             }
             Self::Reject(op) => {
