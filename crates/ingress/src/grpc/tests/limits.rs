@@ -303,15 +303,18 @@ async fn sparse_matches_are_each_listed_once_across_pages() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_streams_are_limited_to_ten_thousand() {
     let bench = Bench::new().await;
-    let mut streams = Vec::new();
+    let mut streams = tokio::task::JoinSet::new();
     for _ in 0..10_000 {
-        streams.push(bench.client.clone().get_work_items(everything()).await.expect("a stream"));
+        let mut items =
+            bench.client.clone().get_work_items(everything()).await.expect("a stream").into_inner();
+        // The client's HTTP/2 library closes a connection on which many health pings are unread.
+        streams.spawn(async move { while let Ok(Some(_)) = items.message().await {} });
     }
     let refused = Bench::refusal(bench.client.clone().get_work_items(everything())).await;
     assert_eq!((refused.code(), code_of(&refused)), (Code::ResourceExhausted, "OL-3011"));
     // The node still serves other calls.
     bench.start("a", "n").await;
-    drop(streams);
+    streams.shutdown().await;
     bench.stop().await;
 }
 
