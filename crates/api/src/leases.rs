@@ -164,7 +164,7 @@ pub struct LeaseOutlook {
     /// that site. Absent in a cluster with one site.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover: Option<crate::HubPrediction>,
-    /// What keeps the hub from its preferred site. Absent if it is there or on its way, or has none.
+    /// What keeps the hub from its preferred site. Absent if it is there or moving there, or has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failback: Option<String>,
 }
