@@ -41,7 +41,7 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         HubError::Standby(..) => &codes::HUB_ON_STANDBY,
         HubError::Unconfirmed(_) => &codes::LINK_UNCONFIRMED,
         HubError::Exists(_) => &codes::HUB_EXISTS,
-        HubError::BackupIncomplete(_) => &codes::BACKUP_INCOMPLETE,
+        HubError::BackupIncomplete(_) | HubError::Erasing(_) => &codes::BACKUP_INCOMPLETE,
         HubError::NotDeleted(_) => &codes::HUB_NOT_DELETED,
         HubError::InvalidName(_) => &codes::HUB_NAME_INVALID,
         HubError::InvalidPartitions(_) => &codes::BODY_INVALID,

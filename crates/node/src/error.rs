@@ -54,6 +54,11 @@ pub enum HubError {
     /// The change would end uploads while the backup lacks acknowledged writes.
     #[error(transparent)]
     BackupIncomplete(#[from] IncompleteBackup),
+    /// The change would end uploads to a store that has yet to learn when erased data must leave it.
+    #[error(
+        "an erasure has not reached the backup yet; `outlast instance erasures --hub {0}` shows what it waits for"
+    )]
+    Erasing(String),
     /// The catalog or a partition is unavailable.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),

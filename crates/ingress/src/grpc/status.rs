@@ -93,7 +93,9 @@ pub(super) fn hub(error: &HubError) -> Status {
         }
         HubError::Unconfirmed(_) => (&codes::LINK_UNCONFIRMED, Code::Unavailable),
         HubError::Exists(_) => (&codes::HUB_EXISTS, Code::AlreadyExists),
-        HubError::BackupIncomplete(_) => (&codes::BACKUP_INCOMPLETE, Code::FailedPrecondition),
+        HubError::BackupIncomplete(_) | HubError::Erasing(_) => {
+            (&codes::BACKUP_INCOMPLETE, Code::FailedPrecondition)
+        }
         HubError::NotDeleted(_) => (&codes::HUB_NOT_DELETED, Code::FailedPrecondition),
         HubError::InvalidName(_) => (&codes::HUB_NAME_INVALID, Code::InvalidArgument),
         HubError::InvalidPartitions(_) => (&codes::PARAMETER_INVALID, Code::InvalidArgument),

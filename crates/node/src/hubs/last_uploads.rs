@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::backup::RegisterRow;
+use engine::catalog::backup::{ErasureStage, RegisterRow};
 use engine::catalog::{ApplyPlan, HubView, Reply};
 use engine::partition::maintenance::{FROZEN_DELETING, Operation};
 use futures_util::future::BoxFuture;
@@ -98,9 +98,19 @@ impl LastUploads {
                     tracing::warn!(code = codes::BACKUP_INCOMPLETE.id, %why, "a backup ends incomplete");
                     Ok(LastUpload::Waived(why.to_string()))
                 }
-                outcome => outcome,
+                Err(why) => Err(why),
+                // The waiver is for a store that is lost, and this one is not.
+                Ok(done) => self.check_not_erasing(name).await.map(|()| done),
             }
         })
+    }
+
+    async fn check_not_erasing(&self, name: &str) -> Result<(), HubError> {
+        let erasures = self.catalog.backups().await?.erasures;
+        if erasures.iter().any(|it| it.ids.hub == name && it.stage() < ErasureStage::Cleaning) {
+            return Err(HubError::Erasing(name.to_owned()));
+        }
+        Ok(())
     }
 
     /// Uploads the rest of a hub's log before its deletion. The hub is then frozen, and uploads what it has accepted

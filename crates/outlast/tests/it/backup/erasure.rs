@@ -213,6 +213,26 @@ fn retention_keeps_the_date_after_the_hub_is_removed() {
 }
 
 #[test]
+fn a_hub_cannot_leave_its_store_until_an_erasure_has_reached_it() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    // The erasure cannot write its record below a file.
+    std::fs::write(store.join("erasures"), "").unwrap();
+    let begun =
+        call(&server, None, "POST /api/v1/hubs/orders/erasures", Some(json!({ "instances": ["gone"] })));
+    assert_eq!(begun["state"], "removing", "{begun}");
+    let moving = format!("backup enable orders --to {}", file_url(&scratch.join("moved")));
+    for command in
+        [&moving, "backup disable orders --yes --allow-incomplete-backup", "hub delete orders --yes"]
+    {
+        refused(&server, command, "an erasure has not reached the backup");
+    }
+
+    std::fs::remove_file(store.join("erasures")).unwrap();
+    server.poll_json(&words("--hub orders instance erasures"), |it| it["erasures"][0]["state"] == "done");
+    run(&server, &moving);
+}
+
+#[test]
 fn a_prefix_erases_scheduled_signals_and_a_rewound_parent_keeps_its_child() {
     let BackedUp { server, scratch, .. } = BackedUp::start(2, FREQUENT);
     let _worker = Program::start(python("erasure.py").arg(server.grpc()));
