@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use super::Input::{Argument, Flag, Hub, Json, Lines, Target, Text};
 use super::{Action, Field, Input, call, drain, rewind};
 use crate::client::{Call, Result, invalid};
-use crate::pages::approvals;
+use crate::pages::{approvals, replay};
 use crate::params::Params;
 use crate::permissions::need;
 
@@ -25,6 +25,7 @@ const NODE: Field = field("id", "Node", Target);
 const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
+const POSITIONS: Field = field("position", "Only these positions, one per line", Lines);
 const DRY_RUN: Field = field("dry-run", "Only preview, and change nothing", Flag);
 const POINT: Field =
     field("at", "Restore point (with its time zone)", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
@@ -487,6 +488,30 @@ pub(super) const ACTIONS: &[Action] = &[
         done: "",
     },
     Action {
+        verb: replay::AFTER_RESTORE,
+        label: "Replay requests",
+        effect: "Sends the starts, events and signals that the last restore or recovery rolled back. It skips those \
+                 that the hub has. Their activities run again.",
+        is_destructive: false,
+        fields: &[HUB_TARGET, POSITIONS, DRY_RUN],
+        need: need::<api::ReplayBackup>(),
+        call: |hub, form| Ok(replay(hub, form, None)),
+        result: "task",
+        done: "",
+    },
+    Action {
+        verb: replay::AFTER_FAILOVER,
+        label: "Replay requests",
+        effect: "Sends the starts, events and signals that the failover lost. It skips those that the hub has. Their \
+                 activities run again.",
+        is_destructive: false,
+        fields: &[HUB_TARGET, field("number", "Receipt", Target), POSITIONS, DRY_RUN],
+        need: need::<api::ReplayBackup>(),
+        call: |hub, form| Ok(replay(hub, form, Some(form.number("number")?))),
+        result: "task",
+        done: "",
+    },
+    Action {
         verb: "backup cancel",
         label: "Cancel restore",
         effect: "Stops a restore that has not created its task hub yet.",
@@ -725,6 +750,13 @@ fn plan_restore(hub: &str, form: &Params) -> Result<Call> {
     };
     let request = api::RestoreRequest { hubs: vec![target], source: source(form), ..Default::default() };
     Ok(api::plan_restore(&request).into())
+}
+
+fn replay(hub: &str, form: &Params, failover: Option<u64>) -> Call {
+    let positions = form.get("position").split_whitespace().map(str::to_owned).collect();
+    let request =
+        api::ReplayRequest { failover, positions, dry_run: form.has("dry-run"), ..Default::default() };
+    api::replay_backup(hub, &request).into()
 }
 
 fn thaw(hub: &str, form: &Params) -> Result<Call> {

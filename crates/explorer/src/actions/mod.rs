@@ -159,8 +159,8 @@ pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
     let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };
-    let [dry_run, prefix] = ["dry-run", "prefix"].map(|name| (name, ctx.params.get(name)));
-    Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done), dry_run, prefix])))
+    let [dry_run, prefix, number] = ["dry-run", "prefix", "number"].map(|name| (name, ctx.params.get(name)));
+    Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done), dry_run, prefix, number])))
 }
 
 pub(crate) fn effect(verb: &str) -> Result<&'static str> {

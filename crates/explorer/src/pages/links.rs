@@ -4,6 +4,7 @@ use api::{HubLink, LinkReceipt, LinkRole, LinkState, TransferKind};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
+use super::replay;
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -170,7 +171,7 @@ pub(crate) async fn failover(ctx: &Context<'_>) -> Result<Page> {
 pub(crate) async fn receipt(ctx: &Context<'_>) -> Result<Page> {
     let id: u64 = ctx.params.number("number")?;
     let it = ctx.api.call(api::show_link_receipt(ctx.params.required("id")?, id)).await?;
-    let replay = CommandLine::new("link replay").argument(&it.hub).argument(&id.to_string()).to_string();
+    let command = CommandLine::new("link replay").argument(&it.hub).argument(&id.to_string()).to_string();
     let rows = html! {
         @for lost in it.lost_requests.iter().take(LOST_SHOWN) { tr {
             td data-label="Position" { (lost.position) } td data-label="Time" { (exact(&lost.at)) }
@@ -180,7 +181,9 @@ pub(crate) async fn receipt(ctx: &Context<'_>) -> Result<Page> {
     let lost = html! {
         (view::table(&["Position", "Time", "Kind", "ID", "Name"], &rows))
         @if it.lost_requests.len() > LOST_SHOWN { p { (view::prose("`outlast link receipt` lists the rest.")) } }
-        (view::command(&replay))
+        (view::command(&command))
+        // Only the owner has the hub.
+        @if ctx.session.hubs.contains(&it.hub) { div.buttons { (replay::button(ctx, &it.hub, &id.to_string(), "")) } }
     };
     let body = html! {
         @if let Some(note) = &it.note { (view::notice(Tone::Warning, "This receipt is incomplete", note)) }

@@ -25,6 +25,7 @@ pub(crate) mod overview;
 pub(crate) mod partition;
 pub(crate) mod purges;
 pub(crate) mod recovery;
+pub(crate) mod replay;
 pub(crate) mod restore;
 pub(crate) mod schedules;
 pub(crate) mod selection;

@@ -3,7 +3,7 @@
 use api::{BackupStatus, DataLossRisk, PartitionDiagnosis, Recovery, RecoveryStage, RecoveryState};
 use maud::{Markup, html};
 
-use super::{backups, purges};
+use super::{backups, purges, replay};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -121,6 +121,7 @@ fn button_for(ctx: &Context<'_>, command: &str) -> Markup {
 
 fn receipt(ctx: &Context<'_>, recovery: &Recovery, backup: Option<&BackupStatus>) -> Markup {
     let lacks_backup = backups::of_hub(backup, &recovery.hub).is_some_and(|it| it.url.is_none());
+    let may_have_lost = recovery.partitions.iter().any(|it| it.data_loss != DataLossRisk::Impossible);
     let rows = html! {
         @for it in &recovery.partitions {
             tr {
@@ -155,6 +156,9 @@ fn receipt(ctx: &Context<'_>, recovery: &Recovery, backup: Option<&BackupStatus>
             (view::table(&["Partition", "Source", "Last entry kept", "Verdict", "Evidence"], &rows))
             @if let Some(scope) = &recovery.scope { p.muted { (scope) } }
             @if let Some(next) = &recovery.next { p { (view::prose(next)) } }
+            @if recovery.stage == RecoveryStage::Done && may_have_lost && !lacks_backup && ctx.session.hubs.contains(&recovery.hub) {
+                div.toolbar { (replay::button(ctx, &recovery.hub, "", "")) }
+            }
             @if recovery.stage == RecoveryStage::AwaitingDecision && ctx.session.hubs.contains(&recovery.hub) {
                 div.toolbar {
                     @let id = recovery.id.to_string();

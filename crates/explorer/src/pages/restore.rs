@@ -5,7 +5,7 @@ use api::{
 };
 use maud::{Markup, html};
 
-use super::purges;
+use super::{purges, replay};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -64,6 +64,7 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
         }
         @if let Some(it) = &result.instance { (purges::one(ctx, it)) }
         @if let Some(it) = &result.purged { (purges::many(ctx, it)) }
+        @if let Some(it) = &result.replay { (replay::receipt(ctx, it)) }
         @if let Some(point) = &result.point {
             @let verified = point.instances.map(|count| format!("Instances verified: {}", number(count)));
             (view::notice(
@@ -73,7 +74,15 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
             ))
         }
     };
-    let title = if result.plan.is_some() { "Restore preview" } else { "Backup task" };
+    let title = if result.plan.is_some() {
+        "Restore preview"
+    } else if result.replay.is_some() {
+        "Replay"
+    } else if result.instance.is_some() || result.purged.is_some() {
+        "Undo of a purge"
+    } else {
+        "Backup task"
+    };
     Ok(Page { status: refusal.map_or(200, |it| it.status), ..Page::fixed(title, body) })
 }
 
@@ -196,8 +205,7 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
             ))
         }
         @if hub.is_some() && it.replaced.is_some() {
-            p { "To list the client requests that it rolled back, so that you can replay them:" }
-            (CommandLine::new("backup replay").argument(&it.hub).flag("dry-run", true))
+            p { "Once it is thawed, a recovery-admin can replay the client requests that the restore rolled back." }
         }
         section.card {
             @if is_running { (progress(&it.progress)) }
@@ -216,6 +224,7 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
         @if it.state == RestoreState::Staging { (actions::button(ctx, "backup cancel", &it.id.to_string())) }
         @if hub.is_some() { a.button href=(url("instances", &[("hub", &it.hub)])) { "Inspect instances" } }
         @if is_frozen { (actions::button_with(ctx, "hub thaw", "", &[("hub", &it.hub)])) }
+        @if hub.is_some() && it.replaced.is_some() { (replay::button(ctx, &it.hub, "", "")) }
     };
     let title = format!("Restore {}", it.id);
     let page = if is_running { Page::progress(&title, body) } else { Page::live(&title, body) };

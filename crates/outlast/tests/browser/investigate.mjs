@@ -123,6 +123,57 @@ async function aPhoneNeedsNoScriptAndNoSidewaysScrolling() {
   await phone.see(/Active\s*127\.0\.0\.1:\d+/, "tr");
 }
 
+async function replayWhatARestoreRolledBack(hub, width) {
+  const { page, see, follow, press, fill, checkAccessibility } = await openTab(root, { viewport: { width, height: 800 } });
+  const ids = async () => (await api("GET", `hubs/${hub}/instances`)).instances.map((it) => it.id).sort();
+  async function backUp() {
+    await page.goto(`action?verb=backup+create&hub=${hub}`);
+    await press("Back up now");
+    await see("is restorable to");
+    return (await page.innerText("main")).match(/is restorable to (\S+)/)[1];
+  }
+  await api("POST", "hubs", { name: hub, partitions: 1 });
+  await api("PUT", `hubs/${hub}/backup`, { to: `file://${setup.archive}` });
+  const before = await backUp();
+  for (const id of ["lost-1", "lost-2"]) await api("POST", `hubs/${hub}/instances`, { id, name: "order" });
+  await backUp();
+  await page.goto(`action?verb=hub+restore&hub=${hub}&replace=on&at=${before}`);
+  await press("Preview restore");
+  await page.getByLabel("Replace the live task hub").check();
+  await press("Start restore");
+  await see(`Task hub ${hub} is restored`);
+  const receipt = page.url();
+  await follow("Thaw");
+  await press("Thaw");
+  await see("thawed", ".notice");
+
+  await page.goto(receipt);
+  await follow("Replay requests");
+  await press("Replay requests");
+  await see(/2 requests can be replayed.*lost-1.*lost-2/);
+  assert.equal(await page.evaluate("document.documentElement.scrollWidth"), width);
+  await checkAccessibility();
+  assert.deepEqual(await ids(), []);
+  await page.goto(receipt);
+  await follow("Replay requests");
+  await fill("Only these positions", "not a position");
+  await press("Replay requests");
+  await see("position", "[role=alert]");
+  await page.goto(receipt);
+  await follow("Replay requests");
+  await press("Replay requests");
+  await press("Replay 2 requests");
+  await see("2 requests replayed");
+  assert.deepEqual(await ids(), ["lost-1", "lost-2"]);
+  await follow("Preview what is left");
+  await press("Replay requests");
+  await see(/0 requests can be replayed.*2 already in the hub/);
+  await page.close();
+}
+
+const replayOnADesktop = () => replayWhatARestoreRolledBack("desk", 1280);
+const replayOnAPhone = () => replayWhatARestoreRolledBack("phone", 390);
+
 await run(
   reachTheFailedStepOfAFanOutWithinFourClicks,
   startWorkers,
@@ -132,4 +183,6 @@ await run(
   timesAreLocalAndLinksKeepTheirZone,
   aPastedNameFindsAnInstanceThatSaysUntilWhenItWaits,
   aPhoneNeedsNoScriptAndNoSidewaysScrolling,
+  replayOnADesktop,
+  replayOnAPhone,
 );

@@ -96,5 +96,6 @@ fn a_developer_finds_and_repairs_failures() {
     server.run_json(&["instance", "start", "album", "--id", "album", "--input", "5000"]);
     server.poll_json(&["instance", "show", "album"], |it| it["status"] == "failed");
     runtime.block_on(worker.stop());
-    browse("investigate.mjs", &json!({ "api": server.http(), "grpc": [server.grpc()] }));
+    let setup = json!({ "api": server.http(), "grpc": [server.grpc()], "archive": scratch.join("archive") });
+    browse("investigate.mjs", &setup);
 }
