@@ -66,6 +66,7 @@ fn arguments(request: &Approval) -> Markup {
     html! {
         "Instances that match" (scope) ":"
         @for (name, value) in filter.pairs() { br; code { (name) " = " (value) } }
+        br; a href=(filter.with(&[("hub", &request.on)]).url("instances")) { "See these instances" }
     }
 }
 

@@ -169,8 +169,12 @@ async function aBulkPurgeIsApprovedAndUndone({ page, see, follow, press, fill },
   await ask();
   await page.goto("./");
   await follow("See what is requested");
+  await follow("See these instances");
+  await see(id);
+  assert.doesNotMatch(await page.innerText("main"), new RegExp(spared));
+  await page.goto("approvals");
   await follow("Approve");
-  await see(new RegExp(`Requester${name}OperationpurgeTargetdefault.*prefix = ${prefix}Expires\\d{4}-`), "form");
+  await see(new RegExp(`Requester${name}OperationpurgeTargetdefault.*prefix = ${prefix}See these instancesExpires\\d{4}-`), "form");
   await press("Approve");
   await see("Approved by admin");
   assert.ok(await exists(id));
