@@ -274,7 +274,7 @@ const PAGE_HEAD: &str = "# Operation policies
 
 <!-- Generated from `crates/engine/src/catalog/policy/table.rs`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-engine fresh` regenerates it. -->
 
-How the [change lock](../operations/deploy.md#manage-the-cluster-declaratively) and [two-person approval](../operations/deploy.md#two-person-approval) treat each admin operation. Numbers are [cluster versions](../internals/cluster-version.md). The lock does not apply to the steps of a plan. Requests for single instances, entities, schedules and collection items need only their [role](roles.md).
+How the [change lock](../operations/change-control.md) and [two-person approval](../operations/change-control.md#two-person-approval) treat each admin operation. Numbers are [cluster versions](../internals/cluster-version.md). The lock does not apply to the steps of a plan. Requests for single instances, entities, schedules and collection items need only their [role](roles.md).
 
 | Operation | Audit verb | Catalog command since | Under the lock | Approval | A drill's scratch hub |
 |---|---|---|---|---|---|

@@ -1,10 +1,10 @@
-//! Runs each command of the CLI tour and checks the output that the page shows.
+//! Runs each command of the CLI tour and checks the output that its pages show.
 //!
-//! `UPDATE_DOCS=1` writes the output into the page. Addresses, directories and ages are normalised to those of a
+//! `UPDATE_DOCS=1` writes the output into the pages. Addresses, directories and ages are normalised to those of a
 //! default node started a second ago.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use outlast_sdk::{ActivityContext, Context, Event, Failure, Running, Worker, activity, orchestration};
 use serde_json::Value;
@@ -15,6 +15,8 @@ use crate::server::Server;
 
 const ANSWER: Event<String> = Event::new("answer");
 const PROMPT: &str = "$ ";
+/// Each continues with the data of the one before.
+const PAGES: [&str; 3] = ["command-line.md", "task-hubs.md", "scripts.md"];
 
 #[activity]
 async fn hello(_: ActivityContext, name: String) -> Result<String, Failure> {
@@ -33,15 +35,31 @@ fn cli_tour_shows_the_actual_output() {
     let server = Server::start(&scratch.join("data"));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     let worker = runtime.block_on(worker(&server));
-    let page = page();
-    let written = std::fs::read_to_string(&page).expect("the page is there");
+    for name in PAGES {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides").join(name);
+        let written = std::fs::read_to_string(&page).expect("the page is there");
+        let run = with_output(&written, &server, &scratch.join(""));
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(&page, run).expect("the page can be written");
+        } else {
+            assert!(
+                run == written,
+                "{name} is stale: run this test with `UPDATE_DOCS=1`. It would be:\n{run}"
+            );
+        }
+    }
+    runtime.block_on(worker.stop());
+}
+
+/// The page with what its commands print now.
+fn with_output(written: &str, server: &Server, dir: &Path) -> String {
     let mut run = String::new();
     let mut is_code = false;
     for line in written.lines() {
         is_code ^= line.starts_with("```");
         match line.strip_prefix(PROMPT) {
             Some(command) if is_code => {
-                let output = answer(&server, &scratch.join(""), command);
+                let output = answer(server, dir, command);
                 write!(run, "{line}\n{output}").expect("writing to a string cannot fail");
             }
             // Previously recorded output.
@@ -49,16 +67,7 @@ fn cli_tour_shows_the_actual_output() {
             _ => run = run + line + "\n",
         }
     }
-    runtime.block_on(worker.stop());
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&page, run).expect("the page can be written");
-    } else {
-        assert!(run == written, "the page is stale: run this test with `UPDATE_DOCS=1`. It would be:\n{run}");
-    }
-}
-
-fn page() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/command-line.md")
+    run
 }
 
 async fn worker(server: &Server) -> Running {
