@@ -27,7 +27,13 @@ async fn set(app: App, SetLimits { hub: name, body: change }: SetLimits) -> Resu
 
 /// The catalog's view of a hub that is not deleted.
 pub(crate) async fn active_hub(app: &App, name: String) -> Result<HubView, Problem> {
-    let layout = app.node()?.layouts().read().await?;
-    let hub = find_hub(&layout, &name)?;
+    let (node, layout) = (app.node()?, app.node()?.layouts().read().await?);
+    let hub = match find_hub(&layout, &name) {
+        Ok(hub) => hub,
+        Err(not_found) => {
+            let missing = node.hubs().missing(&name).await;
+            return Err(if matches!(missing, HubError::Standby(..)) { missing.into() } else { not_found.into() });
+        }
+    };
     if hub.deleted.is_some() { Err(HubError::Deleted(name).into()) } else { Ok(hub.clone()) }
 }

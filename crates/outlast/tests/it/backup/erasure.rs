@@ -324,6 +324,7 @@ fn a_standby_erases_its_files_and_is_named_while_it_is_down() {
         |it| it.iter().any(|it| it.extension().is_some_and(|it| it == "redb")),
     );
     assert_eq!(orders(&east, &format!("instance purge order-{MARKER} --erase --yes"))["state"], "done");
+    refused(&west, "--hub orders instance erasures", "this cluster is the standby");
     west.stop();
     let receipt = orders(&east, &format!("entity delete @cart@{MARKER} --erase --yes"));
     assert_eq!(
