@@ -59,8 +59,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     Page { buttons, ..Page::live("Backups", body) }
 }
 
-/// Other freezes, such as that of a recovery, have their own next step. A dry run would tell, but each refusal
-/// adds an audit event.
+/// Other freezes, such as that of a recovery, have their own next step.
 fn can_thaw(freezes: &[String]) -> bool {
     !freezes.is_empty() && freezes.iter().all(|it| matches!(it.as_str(), "manual" | "restored" | "imported"))
 }

@@ -70,7 +70,11 @@ async fn serve(
     if let Some((row, target, app)) = locked {
         app.check_lock(row, &target, is_dry_run).await?;
     }
-    response.await
+    let mut response = response.await.into_response();
+    if is_dry_run {
+        response.extensions_mut().insert(refusals::DryRun);
+    }
+    Ok(response)
 }
 
 /// The row whose lock rule the node checks, so that a dry run and the real request agree.

@@ -10,6 +10,10 @@ use runtime::observe::codes::{self, Code};
 use crate::App;
 use crate::route_table::Route;
 
+/// Marks the response to a dry run. A safety check that refuses one has answered a question, and is not audited.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct DryRun;
+
 /// The refusals of a route that are audited.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum AuditedRefusals {
@@ -51,7 +55,8 @@ impl AuditedRefusals {
     ) -> Response {
         let (response, is_audited) = track_refusals(handler).await;
         let code = response.extensions().get::<&'static Code>().copied();
-        let code = code.filter(|code| !is_audited && self.includes(response.status(), code));
+        let rule = if response.extensions().get::<DryRun>().is_some() { Self::Denials } else { self };
+        let code = code.filter(|code| !is_audited && rule.includes(response.status(), code));
         if let (Some(code), Ok(node)) = (code, app.node()) {
             app.refusals.record(node, by, target, code).await;
         }
@@ -71,6 +76,8 @@ mod tests {
         let api = Api::with_three_nodes().await;
         let create = serde_json::json!({"name": "orders"});
         assert_eq!(api.call("POST", "/api/v1/hubs", create).await.0, 409);
+        assert_eq!(api.audit_log().await.matches("Refused").count(), 1);
+        assert_eq!(api.call("POST", "/api/v1/nodes/n3/drain?dry_run=true", Value::Null).await.0, 409);
         assert_eq!(api.audit_log().await.matches("Refused").count(), 1);
         let (status, problem) = api.call("DELETE", "/api/v1/nodes/n1", Value::Null).await;
         assert_eq!(status, 409, "{problem}");

@@ -32,7 +32,11 @@ pub(crate) async fn active_hub(app: &App, name: String) -> Result<HubView, Probl
         Ok(hub) => hub,
         Err(not_found) => {
             let missing = node.hubs().missing(&name).await;
-            return Err(if matches!(missing, HubError::Standby(..)) { missing.into() } else { not_found.into() });
+            return Err(if matches!(missing, HubError::Standby(..)) {
+                missing.into()
+            } else {
+                not_found.into()
+            });
         }
     };
     if hub.deleted.is_some() { Err(HubError::Deleted(name).into()) } else { Ok(hub.clone()) }
