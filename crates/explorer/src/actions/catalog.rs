@@ -26,6 +26,7 @@ const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
 const POSITIONS: Field = field("position", "Only these positions, one per line", Lines);
+const PARTIAL: Field = field("partial", "", Input::Hidden);
 const DRY_RUN: Field = field("dry-run", "Only preview, and change nothing", Flag);
 const POINT: Field =
     field("at", "Restore point (with its time zone)", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
@@ -493,7 +494,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Sends the starts, events and signals that the last restore or recovery rolled back. It skips those \
                  that the hub has. Their activities run again.",
         is_destructive: false,
-        fields: &[HUB_TARGET, POSITIONS, DRY_RUN],
+        fields: &[HUB_TARGET, POSITIONS, PARTIAL, DRY_RUN],
         need: need::<api::ReplayBackup>(),
         call: |hub, form| Ok(replay(hub, form, None)),
         result: "task",
@@ -505,7 +506,7 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Sends the starts, events and signals that the failover lost. It skips those that the hub has. Their \
                  activities run again.",
         is_destructive: false,
-        fields: &[HUB_TARGET, field("number", "Receipt", Target), POSITIONS, DRY_RUN],
+        fields: &[HUB_TARGET, field("number", "Receipt", Target), POSITIONS, PARTIAL, DRY_RUN],
         need: need::<api::ReplayBackup>(),
         call: |hub, form| Ok(replay(hub, form, Some(form.number("number")?))),
         result: "task",

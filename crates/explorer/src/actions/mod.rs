@@ -21,6 +21,8 @@ use crate::view::{self, Page, Tone};
 
 /// The fields that hold a time.
 const TIMES: [&str; 3] = ["at", "since", "purged-until"];
+/// The fields that the page of a task needs to show its result.
+const KEPT: [&str; 4] = ["dry-run", "prefix", "number", "partial"];
 
 struct Action {
     /// The CLI verb, which also identifies the action in URLs.
@@ -159,8 +161,8 @@ pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
     let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };
-    let [dry_run, prefix, number] = ["dry-run", "prefix", "number"].map(|name| (name, ctx.params.get(name)));
-    Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done), dry_run, prefix, number])))
+    let kept = KEPT.map(|name| (name, ctx.params.get(name)));
+    Ok(Reply::Redirect(ctx.url(action.result, &[&[("id", id), ("done", done)], &kept[..]].concat())))
 }
 
 pub(crate) fn effect(verb: &str) -> Result<&'static str> {

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 
 use crate::actions;
 use crate::context::Context;
+use crate::shell::CommandLine;
 use crate::view::format::{clip, exact, label, plural};
 use crate::view::{self, Tone};
 
@@ -22,46 +23,62 @@ fn verb(failover: &str) -> &'static str {
     if failover.is_empty() { AFTER_RESTORE } else { AFTER_FAILOVER }
 }
 
-pub(super) fn receipt(ctx: &Context<'_>, it: &ReplayReceipt) -> Markup {
+pub(super) async fn receipt(ctx: &Context<'_>, it: &ReplayReceipt) -> Markup {
     let (failover, is_preview) = (ctx.params.get("number"), ctx.params.has("dry-run"));
-    let with = |outcome| Vec::from_iter(it.commands.iter().filter(|it| it.outcome == outcome));
-    let (pending, failed) =
-        (with(ReplayOutcome::Pending), Vec::from_iter(it.commands.iter().filter(|it| it.error.is_some())));
-    let (count, verb_phrase) = if is_preview {
-        (pending.len(), "can be replayed")
+    let failed = Vec::from_iter(it.commands.iter().filter(|it| it.error.is_some()));
+    let (pending, applied) = (with(it, ReplayOutcome::Pending), with(it, ReplayOutcome::Applied));
+    // The receipt covers only the positions that were sent, so its link says whether the preview had more.
+    let is_complete = it.complete && !ctx.params.has("partial");
+    let (tone, title, state) = if is_preview {
+        let title = format!("{} can be replayed", plural(pending.len() as u64, "request"));
+        (Tone::Neutral, title, "Nothing was changed.")
     } else {
-        (with(ReplayOutcome::Applied).len(), "replayed")
-    };
-    let tone = if !it.complete {
-        Tone::Warning
-    } else if is_preview {
-        Tone::Neutral
-    } else {
-        Tone::Good
+        let title = format!("{} replayed", plural(applied.len() as u64, "request"));
+        (Tone::Good, title, if is_complete { "" } else { "Others are left. Of those that were sent:" })
     };
     let counts = format!(
-        "{}{} already in the hub, {} without effect, {} refused or unconfirmed.",
-        if is_preview { "Nothing was changed. " } else { "" },
-        with(ReplayOutcome::Present).len(),
-        with(ReplayOutcome::Unchanged).len(),
+        "{state} {} already in the hub, {} without effect, {} refused or unconfirmed.",
+        with(it, ReplayOutcome::Present).len(),
+        with(it, ReplayOutcome::Unchanged).len(),
         failed.len()
     );
+    let freezes = ctx.api.call(api::show_hub(&it.hub)).await.map(|hub| hub.freezes).unwrap_or_default();
+    let command = CommandLine::new(verb(failover)).argument(&it.hub);
     html! {
-        (view::notice(tone, &format!("{} {verb_phrase}", plural(count as u64, "request")), &counts))
+        (view::notice(if is_complete { tone } else { Tone::Warning }, &title, counts.trim_start()))
+        (view::frozen(ctx, &freezes))
         (omissions(it))
+        div.buttons {
+            @if !is_preview { (button(ctx, &it.hub, failover, "Preview what is left")) }
+            @else if !pending.is_empty() && freezes.is_empty() { (confirmation(it, failover, &pending)) }
+            @if !failover.is_empty() {
+                a.button href=(ctx.url("link-receipt", &[("id", &it.hub), ("number", failover)])) { "Failover " (failover) }
+            }
+        }
         (table("Refused or unconfirmed", &failed))
         (table("Not sent yet", &pending))
-        (table("Replayed", &with(ReplayOutcome::Applied)))
-        @if !is_preview {
-            div.buttons { (button(ctx, &it.hub, failover, "Preview what is left")) }
-        } @else if !pending.is_empty() {
-            @let positions = Vec::from_iter(pending.iter().take(ROWS_MAX).map(|it| it.position.as_str()));
-            form.buttons method="post" action="./action" {
-                input type="hidden" name="verb" value=(verb(failover));
-                input type="hidden" name="hub" value=(it.hub);
-                input type="hidden" name="number" value=(failover);
-                input type="hidden" name="position" value=(positions.join("\n"));
-                button.button.danger { "Replay " (plural(positions.len() as u64, "request")) }
+        (table("Replayed", &applied))
+        (if failover.is_empty() { command } else { command.argument(failover) })
+    }
+}
+
+fn with(receipt: &ReplayReceipt, outcome: ReplayOutcome) -> Vec<&ReplayedCommand> {
+    receipt.commands.iter().filter(|it| it.outcome == outcome).collect()
+}
+
+/// Sends the requests that the preview shows.
+fn confirmation(preview: &ReplayReceipt, failover: &str, pending: &[&ReplayedCommand]) -> Markup {
+    let positions = Vec::from_iter(pending.iter().take(ROWS_MAX).map(|it| it.position.as_str()));
+    let is_cut = positions.len() < pending.len();
+    html! {
+        form method="post" action="./action" {
+            input type="hidden" name="verb" value=(verb(failover));
+            input type="hidden" name="hub" value=(preview.hub);
+            input type="hidden" name="number" value=(failover);
+            input type="hidden" name="position" value=(positions.join("\n"));
+            @if is_cut || !preview.complete { input type="hidden" name="partial" value="on"; }
+            button.button.danger {
+                "Replay " @if is_cut { "the first " } (plural(positions.len() as u64, "request"))
             }
         }
     }
@@ -108,8 +125,8 @@ fn table(title: &str, commands: &[&ReplayedCommand]) -> Markup {
     html! {
         @if !commands.is_empty() {
             (view::card(title, &html! {
-                (view::table(&["ID", "Kind", "Name", "Time", "Position", "Error"], &rows))
                 @if commands.len() > ROWS_MAX { p.muted { "These are the first " (ROWS_MAX) " of " (commands.len()) "." } }
+                (view::table(&["ID", "Kind", "Name", "Time", "Position", "Error"], &rows))
             }))
         }
     }

@@ -64,7 +64,7 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
         }
         @if let Some(it) = &result.instance { (purges::one(ctx, it)) }
         @if let Some(it) = &result.purged { (purges::many(ctx, it)) }
-        @if let Some(it) = &result.replay { (replay::receipt(ctx, it)) }
+        @if let Some(it) = &result.replay { (replay::receipt(ctx, it).await) }
         @if let Some(point) = &result.point {
             @let verified = point.instances.map(|count| format!("Instances verified: {}", number(count)));
             (view::notice(
@@ -204,7 +204,7 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
                 if is_frozen { "It stays frozen until it is thawed." } else { "" },
             ))
         }
-        @if hub.is_some() && it.replaced.is_some() {
+        @if is_frozen && it.replaced.is_some() {
             p { "Once it is thawed, a recovery-admin can replay the client requests that the restore rolled back." }
         }
         section.card {

@@ -135,7 +135,8 @@ async function replayWhatARestoreRolledBack(hub, width) {
   await api("POST", "hubs", { name: hub, partitions: 1 });
   await api("PUT", `hubs/${hub}/backup`, { to: `file://${setup.archive}` });
   const before = await backUp();
-  for (const id of ["lost-1", "lost-2"]) await api("POST", `hubs/${hub}/instances`, { id, name: "order" });
+  for (const id of ["lost-1", "lost-2", "ended"]) await api("POST", `hubs/${hub}/instances`, { id, name: "order" });
+  await api("POST", `hubs/${hub}/instances/ended/terminate`, {});
   await backUp();
   await page.goto(`action?verb=hub+restore&hub=${hub}&replace=on&at=${before}`);
   await press("Preview restore");
@@ -143,6 +144,11 @@ async function replayWhatARestoreRolledBack(hub, width) {
   await press("Start restore");
   await see(`Task hub ${hub} is restored`);
   const receipt = page.url();
+  await follow("Replay requests");
+  await press("Replay requests");
+  await see("This task hub is frozen");
+  assert.equal(await page.locator("main").getByRole("button", { name: /^Replay/ }).count(), 0);
+  await page.goto(receipt);
   await follow("Thaw");
   await press("Thaw");
   await see("thawed", ".notice");
@@ -163,7 +169,7 @@ async function replayWhatARestoreRolledBack(hub, width) {
   await follow("Replay requests");
   await press("Replay requests");
   await press("Replay 2 requests");
-  await see("2 requests replayed");
+  await see(/2 requests replayed.*Others are left/, ".notice.warning");
   assert.deepEqual(await ids(), ["lost-1", "lost-2"]);
   await follow("Preview what is left");
   await press("Replay requests");
