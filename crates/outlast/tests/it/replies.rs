@@ -11,10 +11,9 @@ use crate::check_code::{Check, words};
 use crate::cluster::Cluster;
 use crate::program::{Program, node, python};
 use crate::scratch::Scratch;
-use crate::server::{Server, UNAVAILABLE};
+use crate::server::{OUTCOME_UNKNOWN, Server, UNAVAILABLE};
 use crate::until::until;
 
-const OUTCOME_UNKNOWN: i32 = 7;
 const CHANGES: [&str; 6] = ["renamed", "removed", "reordered", "returns", "skips", "throws"];
 /// More than the check reads ahead, so that it reads some during the election.
 const ORDERS: usize = 180;

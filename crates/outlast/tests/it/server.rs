@@ -17,6 +17,8 @@ use crate::until::until;
 
 /// The CLI's exit code when the server is unreachable or not ready.
 pub(crate) const UNAVAILABLE: i32 = 6;
+/// The exit code of a write that may have been applied.
+pub(crate) const OUTCOME_UNKNOWN: i32 = 7;
 /// The CLI's exit code when a check or dry run does not pass.
 pub(crate) const NOT_PASSED: i32 = 8;
 

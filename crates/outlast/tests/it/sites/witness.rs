@@ -7,7 +7,8 @@ use super::has_one_owner;
 use super::receiver::Receiver;
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 use crate::program::Program;
-use crate::server::UNAVAILABLE;
+use crate::server::{OUTCOME_UNKNOWN, UNAVAILABLE};
+use crate::until::until;
 
 /// Each partition has a witness on the last node, which leads none.
 fn has_witness(cluster: &Cluster) {
@@ -54,7 +55,14 @@ fn permanently_lost_site_is_replaced_although_the_witness_is_full() {
     let input = format!("{:?}", runtime::testing::noise(1, 50_000));
     let starts = |cluster: &Cluster, number: usize| {
         let start = ["instance", "start", "order", "--id", &number.to_string(), "--input", &input];
-        cluster.nodes[0].server().outlast(&start).succeeded_unless(UNAVAILABLE).is_some()
+        // The gateway repeats a refused start until its deadline, which may fall into an attempt.
+        until(|| {
+            let mut program = cluster.nodes[0].server().outlast(&start);
+            match program.ended().code() {
+                Some(OUTCOME_UNKNOWN) => Err(program.transcript()),
+                _ => Ok(program.succeeded_unless(UNAVAILABLE).is_some()),
+            }
+        })
     };
     assert!(starts(&cluster, 0));
     cluster.kill(1);
